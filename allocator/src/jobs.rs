@@ -8,6 +8,7 @@ pub(crate) mod events;
 mod launch;
 mod migration;
 pub(crate) mod overview;
+pub(crate) mod queue;
 pub mod records;
 pub mod results_of;
 pub mod spec;

@@ -128,6 +128,7 @@ async function pictures() {
     ["lending", "#/lending", "main:has(.chart canvas):has(.rows .tag) tr:has-text('postgres')"],
     ["roles", "#/roles", "tbody tr"],
     ["frameworks", "#/roles?show=jobs", "tbody tr"],
+    ["queue", "#/queue", "tbody tr:has-text('train')"],
     ["events", "#/events", ".events li"],
   ];
   const looks = { light: {}, dark: { colorScheme: "dark" }, phone: { width: 390, height: 844 } };

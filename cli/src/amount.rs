@@ -180,6 +180,11 @@ pub(crate) fn memory_short(mib: f64) -> String {
     format!("{}{unit}", trimmed(amount, usize::from(has_decimal)))
 }
 
+/// Formats CPU-hours and the like. A first short job is not shown as nothing.
+pub(crate) fn hours(hours: f64) -> String {
+    if hours > 0.0 && hours < 0.001 { "<0.001".to_owned() } else { cpus(hours) }
+}
+
 /// Formats milliseconds for a table.
 pub(crate) fn millis(ms: f64) -> String {
     trimmed(ms, if ms.abs() < 10.0 { 2 } else { 0 })

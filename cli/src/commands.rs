@@ -5,7 +5,8 @@ use clap::Subcommand;
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
     inspect, invite, job, join, kill, lending, limit, logs, maintenance, members, owners, proxy,
-    ps, quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, wait, why, yarn,
+    ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, usage, wait,
+    why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -44,6 +45,8 @@ pub(crate) enum Command {
     #[command(aliases = ["stop", "cancel"])]
     Kill(kill::KillArgs),
     Why(why::WhyArgs),
+    Queue(queue::QueueArgs),
+    Usage(usage::UsageArgs),
     /// Show the cluster's utilization and problems
     #[command(aliases = ["info", "cluster"])]
     Status,

@@ -31,6 +31,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Monitoring",
         &[
             ("status", "Show the cluster's utilization and problems"),
+            ("queue", "Show each user's share, and the waiting jobs in their order"),
+            ("usage", "Show what each user has held, used and waited"),
             ("top", "Watch nodes and tasks live"),
             ("events", "Print what has happened, or follow it"),
             ("agents", "List nodes; also `headroom nodes`"),

@@ -15,6 +15,7 @@ use crate::job::summary::{self, Attempt, Summary};
 use crate::job::{logs, row};
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{Output, Tone};
+use crate::queue::position::{Position, PositionRecord};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration, state, task_lookup};
 
@@ -52,6 +53,8 @@ struct Record<'a> {
     /// The task that was named, or the only one, or else the first that have failed or lost a process for lack of memory.
     tasks: Vec<Task>,
     specification: Option<serde_json::Value>,
+    /// While it requests resources.
+    queue: Option<PositionRecord<'a>>,
 }
 
 #[derive(Serialize)]
@@ -106,6 +109,9 @@ pub(crate) async fn inspect(
     let target = Target::from(found);
     let tasks = shown_tasks(&target, client).await?;
     let job = &target.job;
+    let is_waiting =
+        job.counts.is_some_and(|counts| counts.waiting > 0) && !target.state().is_final();
+    let position = if is_waiting { Position::of_job(job.number, client).await? } else { None };
     if output.json {
         let JobRecord { name, owner, framework_id, role, user, command, outputs, .. } = job;
         let tasks = tasks.into_iter().map(|one| task(&job.columns, one)).collect();
@@ -122,6 +128,7 @@ pub(crate) async fn inspect(
             summary,
             tasks,
             specification: specification.and_then(|it| json::to_value(&it, false).ok()),
+            queue: position.as_ref().map(Position::record),
         });
     }
     let own = specification
@@ -139,7 +146,8 @@ pub(crate) async fn inspect(
                 .unwrap_or_default(),
         ),
     ];
-    let fields: Vec<_> = fields(&target, manifest.as_ref()).into_iter().chain(more).collect();
+    let mut fields: Vec<_> = fields(&target, manifest.as_ref()).into_iter().chain(more).collect();
+    fields.extend(position.iter().flat_map(Position::fields));
     print(&target, &fields, &tasks, client, output).await
 }
 

@@ -12,6 +12,7 @@ mod completions;
 mod confirm;
 mod constraint;
 mod cp;
+mod csv_output;
 mod doctor;
 mod down;
 mod duration;
@@ -49,6 +50,7 @@ mod protection;
 mod proxy;
 mod ps;
 mod quantities;
+mod queue;
 mod quota;
 #[cfg(test)]
 mod reference;
@@ -71,6 +73,7 @@ mod this_machine;
 mod top;
 mod trial;
 mod up;
+mod usage;
 mod user;
 mod version;
 mod wait;
@@ -269,6 +272,8 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Exec(args) => return exec::exec(args, &client).await,
         Command::Cp(args) => cp::cp(args, &client).await?,
         Command::Kill(args) => kill::kill(args, &client, output).await?,
+        Command::Queue(args) => queue::queue(args, &client, output).await?,
+        Command::Usage(args) => usage::usage(args, &client, output).await?,
         Command::Why(args) => return why::why(args, &client, output).await,
         Command::Status => status::status(&client, output).await?,
         Command::Top(args) => top::top(args, &client, output).await?,

@@ -85,7 +85,7 @@ fn counts(cluster: &Cluster) -> TaskCounts {
         }
         counts.lent += usize::from(task.revocable);
     }
-    counts.waiting = cluster.frameworks.iter().map(|f| u64::from(f.wanted)).sum();
+    counts.waiting = crate::waiting::count(cluster);
     counts
 }
 
@@ -192,7 +192,7 @@ fn tasks(cluster: &Cluster) -> String {
     say(counts.unreachable, "are on nodes that do not answer");
     say(usize::try_from(counts.waiting).unwrap_or(usize::MAX), "wait");
     if let Some(first) = cluster.waiting.first() {
-        text += &format!("; `headroom why {}` says why", first.name);
+        text += &format!("; see `headroom queue` or `headroom why {}`", first.name);
     }
     text
 }

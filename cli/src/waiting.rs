@@ -7,6 +7,11 @@ pub(crate) fn with_waiting(cluster: &Cluster) -> impl Iterator<Item = TaskInstan
     cluster.tasks.iter().cloned().chain(cluster.waiting.iter().map(instance))
 }
 
+/// How many tasks wait. `Cluster::waiting` lists only those that their jobs have declared so far.
+pub(crate) fn count(cluster: &Cluster) -> u64 {
+    cluster.frameworks.iter().map(|it| u64::from(it.job_tasks_waiting.unwrap_or(it.wanted))).sum()
+}
+
 fn instance(task: &WaitingTask) -> TaskInstance {
     TaskInstance {
         task_id: task.name.clone(),

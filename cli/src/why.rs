@@ -13,6 +13,7 @@ use crate::job_client;
 use crate::json::{AbsenceRecord, AgentRecord};
 use crate::output::{Output, Tone, cell};
 use crate::protection::ProtectionRecord;
+use crate::queue::position::{Position, PositionRecord};
 use crate::task_lookup;
 use crate::{exit, lending, state, table};
 
@@ -25,6 +26,7 @@ Examples:
   headroom why web-3f9a01
   headroom why my-framework --json
 
+Of a job that requests resources, it shows the position in the queue, who is in the way, and an estimated start.
 Of a node or a running lent task, it also shows the protection and the limits that the guard has set.
 
 Exit code 5 when it is pending or can never be scheduled, 0 otherwise.")]
@@ -42,6 +44,8 @@ struct Answer<'a> {
     summary: &'a str,
     agents: Vec<AgentAnswer<'a>>,
     hints: &'a [String],
+    /// Of a job or framework that requests resources.
+    queue: Option<PositionRecord<'a>>,
     /// Of a node: the metrics and programs that it lacks.
     lacks: Vec<AbsenceRecord>,
     /// Of a node: what limits the CPUs that it lends, and until when.
@@ -81,10 +85,13 @@ pub(crate) async fn why(args: &WhyArgs, client: &Client, output: Output) -> Resu
         answer => answer?,
     };
     let node = if answer.waiting { None } else { node(subject, client).await };
+    let position =
+        if answer.waiting && !answer.impossible { position(subject, client).await? } else { None };
     if output.json {
-        output.json(&record(subject, &answer, node.as_ref()))?;
+        let queue = position.as_ref().map(Position::record);
+        output.json(&Answer { queue, ..record(subject, &answer, node.as_ref()) })?;
     } else {
-        print(&answer, output)?;
+        print(&answer, position.as_ref(), output)?;
         node.iter().flat_map(lines).try_for_each(|line| output.line(line))?;
     }
     Ok(if answer.waiting || answer.impossible { exit::WAITING } else { exit::OK })
@@ -134,6 +141,13 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
         waiting: matches!(state, JobState::Failing | JobState::Scheduled),
         ..answer
     })
+}
+
+async fn position(subject: &str, client: &Client) -> Result<Option<Position>, Failure> {
+    match job_client::find(client, subject, None).await? {
+        Some(target) => Position::of_job(target.job.number, client).await,
+        None => Position::of_framework(subject, client).await,
+    }
 }
 
 fn now_ms() -> u64 {
@@ -207,19 +221,23 @@ fn record<'a>(subject: &'a str, answer: &'a WhyAnswer, node: Option<&'a Node>) -
             })
             .collect(),
         hints: &answer.hints,
+        queue: None,
         lacks: own.map(|agent| AgentRecord::from(agent).absences).unwrap_or_default(),
         lending_notes: own.map_or(&[], |agent| &agent.lending_notes),
         protection: node.and_then(|node| node.agent.guard.as_ref()).into(),
     }
 }
 
-fn print(answer: &WhyAnswer, output: Output) -> Result<(), Failure> {
+fn print(answer: &WhyAnswer, position: Option<&Position>, output: Output) -> Result<(), Failure> {
     let tone = match (answer.impossible, answer.waiting) {
         (true, _) => Tone::Bad,
         (false, true) => Tone::Attention,
         (false, false) => Tone::Good,
     };
     output.line(output.paint(&answer.summary, tone))?;
+    for (label, text) in position.map(Position::fields).unwrap_or_default() {
+        output.line(format!("{} {text}", output.paint(format!("{label}:"), Tone::Faint)))?;
+    }
     if !answer.agents.is_empty() {
         let mut table = output.table(&["NODE", "WHY NOT"]);
         for agent in &answer.agents {

@@ -79,6 +79,11 @@ async fn metrics_page(
     let uploads = web.driver.peek_jobs(|_, jobs| jobs.engine.upload_metrics(now_ms())).await.ok();
     let activity = Activity {
         jobs: web.driver.peek_jobs(usage).await.unwrap_or_default(),
+        waiting_tasks: web
+            .driver
+            .peek_jobs(|state, known| jobs::queue::waiting_tasks(state, &known.engine))
+            .await
+            .ok(),
         events: web.events.counts(),
         webhooks: web.webhooks,
         store: StoreActivity { files: web.store.metrics(), uploads },

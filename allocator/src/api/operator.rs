@@ -11,6 +11,7 @@ mod shared_bounds;
 mod signal;
 mod task_lookup;
 mod trial;
+pub(crate) mod usage_report;
 mod waiting;
 mod why;
 
@@ -55,6 +56,7 @@ use std::path::{Path, PathBuf};
 use task_lookup::{Found, find_in_job, find_task};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
+use usage_report::UsageSampler;
 
 /// Maximum size of a message from an operator, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -73,6 +75,7 @@ pub struct OperatorService {
     /// The allocator's.
     state_dir: PathBuf,
     lending: Recorder,
+    pub(crate) usage: UsageSampler,
     store: FileStore,
     exec_slots: Slots<AgentId>,
 }
@@ -93,12 +96,14 @@ impl OperatorService {
         store: FileStore,
     ) -> Self {
         let (driver, directory, peers) = (driver.clone(), directory.clone(), peers.clone());
+        let usage = UsageSampler::new(driver.clone(), lending.clone());
         Self {
             driver,
             directory,
             peers,
             state_dir: state_dir.to_owned(),
             lending,
+            usage,
             store,
             exec_slots: Slots::new(MAX_EXEC_SESSIONS),
         }
@@ -438,6 +443,25 @@ impl Operator for OperatorService {
         let rights = Rights::of(&request)?;
         let why = why::why(&self.driver, &rights, request.into_inner().subject).await?;
         Ok(Response::new(missing_docker::explain(why, &self.directory)))
+    }
+
+    async fn get_queue(
+        &self,
+        request: Request<v1::GetQueueRequest>,
+    ) -> Result<Response<v1::Queue>, Status> {
+        let viewer = Rights::of(&request)?.viewer("");
+        let queue = self.driver.query_jobs(move |state, known, now| {
+            jobs::queue::answer(state, &known.engine, now, &viewer, request.get_ref())
+        });
+        Ok(Response::new(queue.await?))
+    }
+
+    async fn get_usage_report(
+        &self,
+        request: Request<v1::GetUsageReportRequest>,
+    ) -> Result<Response<v1::UsageReport>, Status> {
+        let viewer = Rights::of(&request)?.viewer("");
+        self.usage.report(viewer, request.into_inner()).await.map(Response::new)
     }
 
     async fn get_default_user(

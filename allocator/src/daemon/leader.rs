@@ -159,6 +159,7 @@ pub(crate) async fn lead(
         recorder.clone(),
         files.clone(),
     );
+    let usage_sampler = operator.usage.clone();
     let service = JobService {
         driver: driver.clone(),
         operator,
@@ -190,6 +191,7 @@ pub(crate) async fn lead(
         directory.clone(),
         Arc::new(rights),
     ));
+    jobs.spawn(usage_sampler.run());
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(files.clone().maintain(opener));
     jobs.spawn(files.collect(directory.clone()));

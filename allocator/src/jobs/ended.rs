@@ -77,6 +77,7 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         exit_code: attempt.exit_code,
         signal: attempt.signal,
         continues: attempt.continues,
+        submitted_ms: Some(job.header().submitted_ms),
         cpus: attempt.request.cpus(),
         memory_mib: attempt.request.memory_mib(),
         cpu_seconds: attempt.usage.cpu_seconds,

@@ -262,6 +262,17 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
             _ => String::new(),
         },
         is_spread: job.has_spec() && !job.spec().on_one_node,
+        task_resources: None,
+        revocable: false,
+    }
+}
+
+/// For `ListJobsRequest::with_requests`.
+pub(crate) fn add_request(state: &State, engine: &Engine, record: &mut v1::JobRecord) {
+    let Some(job) = engine.job(record.number).filter(|job| job.has_spec()) else { return };
+    if let Some(framework) = job.framework.and_then(|id| state.frameworks.get(&id)) {
+        record.task_resources = Some(amounts_out(job.request(0)));
+        record.revocable = framework.info.accepts_revocable;
     }
 }
 

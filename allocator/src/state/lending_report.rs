@@ -16,3 +16,4 @@ pub(crate) mod counter;
 pub(crate) mod recorder;
 pub(crate) mod store;
 pub(crate) mod summary;
+pub(crate) mod user_hours;

@@ -99,6 +99,7 @@ impl From<TaskArchive> for v1::EndedTask {
             peak_memory_mib: past.peak_memory_mib,
             has_own_volumes: past.has_own_volumes,
             continues: false,
+            submitted_ms: None,
         }
     }
 }

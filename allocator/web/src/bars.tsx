@@ -9,7 +9,7 @@ import type { Bar, Column, Metric, Strip } from "./types";
 const known = (metric: Metric): number => (typeof metric === "number" ? metric : 0);
 
 /** What owners and the system use. */
-export const usedByOwners = (bar: Bar): Metric =>
+const usedByOwners = (bar: Bar): Metric =>
   typeof bar.used === "number" ? Math.max(0, bar.used - known(bar.used_by_lent)) : bar.used;
 
 function Picture({ bar }: { bar: Bar }): JSX.Element {

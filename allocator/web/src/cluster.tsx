@@ -3,26 +3,27 @@
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
 import { useAnswer } from "./answer";
-import { Bars, usedByOwners } from "./bars";
+import { Bars } from "./bars";
 import { Chart, type Curve } from "./chart";
 import { Failures } from "./failures";
-import { cpus, memory, number, plural, span, wait } from "./format";
+import { cpus, memory, number, plural, wait } from "./format";
 import { LendingSwitch } from "./lending_switch";
 import { OwnJobs } from "./own_jobs";
 import { Command, Name, Panel } from "./parts";
+import { Pending } from "./queue";
 import { link, toNode, toTask } from "./route";
 import type { Cluster, Reader, Series } from "./types";
 
 function Summary({ cluster }: { cluster: Cluster }): JSX.Element {
   const bar = cluster.bars.find((bar) => bar.kind === "cpus");
   if (!bar) return <h1>No node answers.</h1>;
-  const used = usedByOwners(bar);
+  const { used } = bar;
   const lent = typeof bar.lent === "number" ? bar.lent : 0;
   const worth = cluster.lending.nodes ?? 0;
   const round = (value: number) => number(Math.round(value * 10) / 10);
   return (
     <h1>
-      <b>{round(bar.reserved)}</b> of {round(bar.capacity)} CPUs are reserved
+      <b>{round(bar.held)}</b> of {round(bar.capacity)} CPUs are reserved
       {typeof used === "number" && (
         <>
           , <b>{round(used)}</b> are used
@@ -84,30 +85,6 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
         In the last minute; 99 of 100 waits were shorter. Nodes took lent resources back{" "}
         {plural(lending.reclaims, "time")}.
       </p>
-    </Panel>
-  );
-}
-
-function Waiting({ cluster: { waiting } }: { cluster: Cluster }): JSX.Element {
-  if (waiting.tasks === 0) return <Panel title="What is pending?" verdict="Nothing." tone="good" />;
-  const verdict = <a href={link(["tasks"], { show: "waiting", sort: "age" })}>{plural(waiting.tasks, "task")}.</a>;
-  return (
-    <Panel title="What is pending?" verdict={verdict} tone="warn">
-      {waiting.longest === null && <p class="note">Their names are for people with the right to see others' tasks.</p>}
-      <ul class="rows">
-        {waiting.longest?.map((task) => (
-          <li key={task.framework + task.id}>
-            <a href={toTask(task)}>
-              <Name>{task.id}</Name>
-            </a>
-            <span class="muted where">
-              {cpus(task.asked[0])} CPU, {memory(task.asked[1])}
-            </span>
-            <span class="value">{span(task.age_ms)}</span>
-            {task.why && <span class="why">{task.why}</span>}
-          </li>
-        ))}
-      </ul>
     </Panel>
   );
 }
@@ -189,7 +166,7 @@ export function ClusterView({ cluster, reader }: { cluster: Cluster; reader: Rea
       <LastDay step={cluster.step} />
       <div class="panels two">
         <Owners cluster={cluster} />
-        <Waiting cluster={cluster} />
+        <Pending step={cluster.step} />
       </div>
       {borrower && problems}
       <Command>headroom status</Command>

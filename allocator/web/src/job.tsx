@@ -11,6 +11,7 @@ import { type Grid, type Instance, JobTasks, TaskGrid } from "./job_tasks";
 import { paramsOf } from "./list";
 import { Output } from "./output";
 import { Command, Fault, Name, Tag } from "./parts";
+import { Position } from "./queue";
 import { toAttempt, toJob, toTask } from "./route";
 
 interface Details {
@@ -105,6 +106,7 @@ export function JobView({ number, query, step }: { number: string; query: URLSea
       </div>
       {fault && <Fault>{fault}</Fault>}
       <Facts {...data} />
+      {!isFinished(job) && (job.counts?.waiting ?? 0) > 0 && <Position number={number} step={step} />}
       {job.command && <code class="line">{job.command}</code>}
       {data.undone && <Fault>The last change was undone: {data.undone}</Fault>}
       {failure && (job.is_failing || word(job.state) === "failed") && <Failure attempt={failure} />}

@@ -12,6 +12,7 @@ import { type Live, useLive } from "./live";
 import { NodeView } from "./node";
 import { NodesView } from "./nodes";
 import { Fault } from "./parts";
+import { QueueView } from "./queue";
 import { RolesView } from "./roles";
 import { type Route, VIEWS, useRoute } from "./route";
 import { TaskView } from "./task";
@@ -68,6 +69,8 @@ function View({ live, route }: { live: Live; route: Route }): JSX.Element | null
       return <JobView key={first} number={first} query={route.query} step={step} />;
     case "lending":
       return cluster && <LendingView cluster={cluster} reader={reader} query={route.query} />;
+    case "queue":
+      return <QueueView query={route.query} step={step} />;
     case "roles":
       return <RolesView query={route.query} step={step} />;
     case "events":

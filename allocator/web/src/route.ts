@@ -57,4 +57,5 @@ export const VIEWS: [string, string[]][] = [
   ["Lending", ["lending"]],
   ["Roles", ["roles"]],
   ["Events", ["events"]],
+  ["Queue", ["queue"]],
 ];

@@ -7,6 +7,7 @@ export interface Bar {
   kind: "cpus" | "memory_mib" | "disk_mib" | "gpus";
   capacity: number;
   reserved: number;
+  held: number;
   used: Metric;
   used_by_lent: Metric;
   forecast: Metric;
@@ -62,7 +63,6 @@ export interface Cluster {
     why_not: string | null;
   };
   owners: { wait_ms: Metric; waited: number; noticed_ms: number; measured: number; longest: Wait[] };
-  waiting: { tasks: number; longest: (TaskRow & { why: string })[] | null };
   unwell: { nodes: number; reasons: Reason[]; others: number };
   running: number;
   troubles: string[];

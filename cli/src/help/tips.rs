@@ -7,7 +7,7 @@ const TIPS: [(&[&str], &str); 8] = [
         &["rm", "delete", "remove"],
         "`headroom kill JOB` cancels a job, and `headroom job delete JOB` deletes it",
     ),
-    (&["jobs", "queue"], "`headroom job list` lists jobs"),
+    (&["jobs"], "`headroom job list` lists jobs"),
     (&["submit"], "`headroom run --queue -- COMMAND` queues a job"),
     (&["history"], "`headroom job history` lists what has run"),
     (&["start"], "`headroom up` starts a cluster, and `headroom run` a job"),

@@ -2,7 +2,6 @@
 
 use headroom_server::clock::since_1970;
 use std::collections::BTreeMap;
-use std::io;
 use std::time::Duration;
 
 use clap::Args;
@@ -16,7 +15,7 @@ use crate::failure::Failure;
 use crate::job_client::{self, TaskPages};
 use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
-use crate::{duration, state};
+use crate::{csv_output, duration, state};
 
 /// Show the finished tasks of the last 30 days, with node, result and usage
 #[derive(Debug, Args)]
@@ -65,6 +64,8 @@ struct Ended {
     framework_id: String,
     /// Its line or row, if its job was named.
     line: Option<String>,
+    /// When its job was submitted.
+    submitted_ms: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -97,6 +98,7 @@ impl From<EndedTask> for Ended {
             framework: task.framework_name,
             framework_id: task.framework_id,
             line: None,
+            submitted_ms: task.submitted_ms,
         }
     }
 }
@@ -215,9 +217,8 @@ fn cause(task: &Ended) -> Option<String> {
     reason.or_else(|| Some(format!("signal {}", task.signal?)))
 }
 
-fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
-    let mut rows = csv::Writer::from_writer(io::stdout().lock());
-    for mut task in tasks {
+fn write(mut tasks: Vec<Ended>) -> Result<(), Failure> {
+    for task in &mut tasks {
         let texts = [
             &mut task.task_id,
             &mut task.framework,
@@ -226,11 +227,6 @@ fn write(tasks: Vec<Ended>) -> Result<(), Failure> {
             &mut task.hostname,
         ];
         texts.into_iter().chain(&mut task.line).for_each(row::stay_text);
-        let written = rows.serialize(task).map_err(|error| match error.into_kind() {
-            csv::ErrorKind::Io(source) => source,
-            other => io::Error::other(format!("{other:?}")),
-        });
-        written.map_err(|source| Failure::Io { action: "cannot print", source })?;
     }
-    rows.flush().map_err(|source| Failure::Io { action: "cannot print", source })
+    csv_output::print(tasks)
 }

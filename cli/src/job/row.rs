@@ -23,7 +23,7 @@ pub(crate) fn object(columns: &[String], task: &TaskRecord) -> Option<serde_json
 }
 
 /// A spreadsheet would compute what begins like a formula.
-pub(super) fn stay_text(text: &mut String) {
+pub(crate) fn stay_text(text: &mut String) {
     if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         text.insert(0, '\'');
     }

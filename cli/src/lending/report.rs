@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, number};
-use crate::{amount, duration};
+use crate::{amount::hours, duration};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
@@ -202,11 +202,6 @@ fn headline(record: &Record<'_>) -> String {
     )
 }
 
-/// A first short job is not shown as nothing.
-fn hours(hours: f64) -> String {
-    if hours > 0.0 && hours < 0.001 { "<0.001".to_owned() } else { amount::cpus(hours) }
-}
-
 fn table(heading: &str, rows: impl Iterator<Item = (String, Totals)>, output: Output) -> String {
     let headings = [heading, "CPU-HOURS", "PREEMPTED", "LOST CPU-HOURS", "GUARD LIMITS"];
     // The guard limits all lent tasks together.
@@ -238,6 +233,11 @@ fn notes(record: &Record<'_>) -> Vec<String> {
         notes.push(format!(
             "The allocator was down for up to {away}; nodes reported that time later."
         ));
+    }
+    if !record.users.is_empty() {
+        notes.push(
+            "These CPU-hours were used; `headroom usage` shows what each user has held.".to_owned(),
+        );
     }
     if record.restricted {
         notes.push("Users and owners that you may not see are left out.".to_owned());

@@ -85,7 +85,7 @@ impl TopState {
         self.snapshot = Snapshot::of(&cluster);
         self.history.add(&self.snapshot.nodes);
         self.totals = bar::totals(&cluster.agents);
-        self.waiting = cluster.frameworks.iter().map(|f| u64::from(f.wanted)).sum();
+        self.waiting = crate::waiting::count(&cluster);
         self.warnings = cluster.warnings;
         self.arrange();
     }

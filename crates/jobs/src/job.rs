@@ -1,6 +1,7 @@
 //! One job: its specification, its stored progress, and what only the present leader knows of it.
 
 mod answers;
+mod backlog;
 mod dependency;
 mod files;
 mod launch;
@@ -8,6 +9,7 @@ mod record;
 mod result;
 
 pub use answers::{Counts, JobState, TaskView};
+pub use backlog::Backlog;
 pub use dependency::{Dependency, Input};
 pub use launch::Launch;
 pub(crate) use launch::{Handover, Kill};

@@ -124,14 +124,15 @@ impl Cluster {
         }
     }
 
-    /// Converts Slurm's jobs page by page, while the allocator makes the next one. The oldest come first.
+    /// Converts Slurm's jobs page by page, while the allocator makes the next one. The oldest come first. With
+    /// `with_requests`, it gets all other jobs too.
     pub(crate) async fn map_jobs<T>(
         &self,
         filter: ListJobsRequest,
         convert: impl AsyncFn(Vec<JobRecord>) -> Result<Vec<T>, Error>,
     ) -> Result<Vec<T>, Error> {
-        let request =
-            ListJobsRequest { label: spec::LABEL.into(), page_size: JOBS_PER_PAGE, ..filter };
+        let label = if filter.with_requests { "" } else { spec::LABEL };
+        let request = ListJobsRequest { label: label.into(), page_size: JOBS_PER_PAGE, ..filter };
         let fetch = async |page| {
             self.call(async |client| {
                 client.jobs().list_jobs(ListJobsRequest { page, ..request.clone() }).await

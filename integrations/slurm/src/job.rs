@@ -3,6 +3,7 @@
 use crate::{
     cluster::{Cluster, first_rank, selector},
     error::Error,
+    queue::Position,
     spec::{self, JobSpec, Summary},
     syntax::{hostlist, job_id::JobId, time},
 };
@@ -10,7 +11,10 @@ use headroom_client::exit_code;
 use headroom_proto::v1::{
     JobKind, JobRecord, JobState, Reason, TaskAttempt, TaskRecord, TaskState,
 };
-use std::{collections::BTreeSet, rc::Rc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+};
 
 /// How long `squeue` and `scontrol` list a finished job: Slurm's `MinJobAge`.
 pub(crate) const LISTED_S: u64 = 300;
@@ -100,12 +104,16 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// `None`: it is no Slurm job.
+    /// `None`: it is no Slurm job, and was not listed with its request.
     pub(crate) fn of(record: JobRecord) -> Option<Self> {
-        let mut summary = Summary::of(&record)?;
+        let mut summary = Summary::of(&record).or_else(|| Summary::of_other(&record))?;
         // The label has the value of the submission.
         summary.max_running = record.max_running.unwrap_or(summary.max_running);
         Some(Self { record, summary, spec: None })
+    }
+
+    pub(crate) fn is_slurm(&self) -> bool {
+        self.record.labels.contains_key(spec::LABEL)
     }
 
     pub(crate) fn is_array(&self) -> bool {
@@ -131,6 +139,8 @@ pub(crate) struct Row {
     pub(crate) attempt: Option<Box<TaskAttempt>>,
     /// Of a job on several nodes that has started: all of them, with commas.
     nodes: String,
+    /// Of a pending job that requests resources, if a command has asked for it.
+    pub(crate) position: Option<Box<Position>>,
 }
 
 /// The state and exit of a job that has finished with this attempt, unless somebody has cancelled it.
@@ -191,6 +201,7 @@ impl Row {
             restarts,
             attempt,
             nodes: String::new(),
+            position: None,
         }
     }
 
@@ -229,6 +240,20 @@ impl Row {
             });
         let last = record.last_attempt.as_deref().or(active.as_ref());
         Self::new(job, None, record.state(), last.map_or(&[], std::slice::from_ref))
+    }
+
+    /// Of a job that is neither Slurm's nor an array. It runs while any of its tasks does.
+    fn of_other(job: &Rc<Job>) -> Self {
+        let record = &job.record;
+        let active = record.nodes.first().map(|node| TaskAttempt {
+            hostname: node.clone(),
+            started_ms: record.started_ms,
+            ..TaskAttempt::default()
+        });
+        Self {
+            nodes: record.nodes.join(","),
+            ..Self::new(job, None, record.state(), active.as_slice())
+        }
     }
 
     pub(crate) fn id(&self) -> JobId {
@@ -292,6 +317,11 @@ impl Row {
         self.attempt.as_ref()?.started_ms
     }
 
+    /// When it has started, or is expected to.
+    pub(crate) fn start_ms(&self) -> Option<u64> {
+        self.started_ms().or_else(|| self.position.as_ref()?.estimated_start_ms)
+    }
+
     pub(crate) fn finished_ms(&self) -> Option<u64> {
         let own = self.attempt.as_ref().and_then(|attempt| attempt.finished_ms);
         own.or(self.job.record.finished_ms).filter(|_| self.state.is_final())
@@ -315,6 +345,8 @@ impl Row {
             State::Pending if summary.max_running > 0 && running >= summary.max_running => {
                 "JobArrayTaskLimit"
             }
+            State::Pending if self.position.as_ref().is_some_and(|it| !it.is_next) => "Priority",
+            State::Pending if record.state() == JobState::Scheduled => "BeginTime",
             State::Pending => "Resources",
             State::Failed => "NonZeroExitCode",
             State::Timeout => "TimeLimit",
@@ -380,6 +412,8 @@ impl Filter<'_> {
                         .iter()
                         .map(|task| Row::of_task(&job, task)),
                 );
+            } else if !job.is_slurm() {
+                rows.push(Row::of_other(&job));
             } else if job.summary.nodes() > 1
                 && (job.record.started_ms.is_some() || job.record.last_attempt.is_some())
             {
@@ -400,6 +434,20 @@ impl Filter<'_> {
                     || self.nodes.iter().any(|node| row.nodes().split(',').any(|it| it == node)))
         });
         Ok(rows)
+    }
+}
+
+/// The estimate of an array is that of its next task, so only its first pending row gets it.
+pub(crate) fn add_positions(rows: &mut [Row], positions: &BTreeMap<u64, Position>) {
+    let mut last_number = None;
+    for row in rows.iter_mut().filter(|row| row.state == State::Pending) {
+        let number = row.job.record.number;
+        let Some(position) = positions.get(&number) else { continue };
+        row.position = Some(Box::new(if last_number.replace(number) == Some(number) {
+            Position { rank: position.rank, is_next: position.is_next, ..Position::default() }
+        } else {
+            position.clone()
+        }));
     }
 }
 
@@ -453,7 +501,7 @@ pub(crate) async fn with_earlier_starts(
 }
 
 pub(crate) async fn add_specs(cluster: &Cluster, jobs: &mut [Job]) -> Result<(), Error> {
-    for job in jobs {
+    for job in jobs.iter_mut().filter(|job| job.is_slurm()) {
         job.spec = Some(cluster.spec(&job.record).await?.into());
     }
     Ok(())

@@ -26,6 +26,7 @@ mod job;
 mod limits;
 mod node;
 mod placement;
+mod queue;
 mod request;
 mod spec;
 mod submission;

@@ -74,6 +74,24 @@ impl Summary {
         serde_json::from_str(job.labels.get(LABEL)?).ok()
     }
 
+    /// For a job that Slurm's commands have not submitted. `None`: the record lacks its request.
+    pub(crate) fn of_other(job: &headroom_proto::v1::JobRecord) -> Option<Self> {
+        let each = job.task_resources.as_ref()?;
+        let is_array = job.kind() == headroom_proto::v1::JobKind::Array;
+        let tasks = if is_array { 1 } else { job.counts?.total };
+        let nodes = if is_array { 1 } else { job.nodes.len().max(1) as u32 };
+        let on_each_node = |amount: f64| (amount * f64::from(tasks) / f64::from(nodes)).ceil();
+        Some(Self {
+            name: job.name.clone(),
+            is_lent: job.revocable,
+            other_nodes: nodes - 1,
+            cpus: on_each_node(each.cpus) as u32,
+            memory_mib: on_each_node(each.memory_mib) as u64,
+            gpus: on_each_node(each.gpus) as u32,
+            ..Self::default()
+        })
+    }
+
     pub(crate) const fn nodes(&self) -> u32 {
         self.other_nodes.saturating_add(1)
     }

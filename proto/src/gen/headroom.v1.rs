@@ -2279,6 +2279,262 @@ pub struct TrialRow {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordTrialResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetQueueRequest {
+    /// Filters. Empty: any. They change no position.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(uint64, repeated, tag = "3")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
+    /// The ID or name of a framework.
+    #[prost(string, tag = "4")]
+    pub framework: ::prost::alloc::string::String,
+    /// Bounds both `users` and `jobs`. At most 1,000. 0: 100.
+    #[prost(uint32, tag = "5")]
+    pub page_size: u32,
+    /// How many of the jobs that pass the filters are skipped.
+    #[prost(uint32, tag = "6")]
+    pub offset: u32,
+    /// Includes Queue.users.
+    #[prost(bool, tag = "7")]
+    pub with_users: bool,
+    /// Includes Queue.order.
+    #[prost(bool, tag = "8")]
+    pub with_order: bool,
+    /// For so many of the answer's first jobs, the allocator works out the start, who is in the way, and whether capacity is
+    /// reserved or being preempted. At most 50.
+    #[prost(uint32, tag = "9")]
+    pub estimates: u32,
+}
+/// All of it is limited to what the caller may see, but positions count the jobs of everybody.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    /// The largest share first. The caller's own row is never left out.
+    #[prost(message, repeated, tag = "1")]
+    pub users: ::prost::alloc::vec::Vec<UserLoad>,
+    /// Those that request resources in the order in which they are served, and then the others, the oldest first.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<QueuedJob>,
+    /// Of all that pass the filters, whether they are listed or not.
+    #[prost(uint32, tag = "3")]
+    pub total_users: u32,
+    #[prost(uint32, tag = "4")]
+    pub total_jobs: u32,
+    #[prost(uint64, tag = "5")]
+    pub total_waiting_tasks: u64,
+    /// How many jobs have a position, whoever sees them and whatever the filters are.
+    #[prost(uint32, tag = "6")]
+    pub length: u32,
+    /// Each job that passes the filters and has a number and a position.
+    #[prost(message, repeated, tag = "7")]
+    pub order: ::prost::alloc::vec::Vec<QueuePosition>,
+    /// The caller may not see the jobs of all users.
+    #[prost(bool, tag = "8")]
+    pub is_restricted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UserLoad {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// Those in which the user has a share.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Parts of the cluster, from 0 to 1: what the user holds of the resource of which that is most, and what the user is due.
+    #[prost(double, tag = "3")]
+    pub share: f64,
+    #[prost(double, tag = "4")]
+    pub fair_share: f64,
+    #[prost(uint32, tag = "5")]
+    pub running_tasks: u32,
+    #[prost(message, optional, tag = "6")]
+    pub held: ::core::option::Option<Resources>,
+    /// The part of `held` that is lent.
+    #[prost(message, optional, tag = "7")]
+    pub lent: ::core::option::Option<Resources>,
+    #[prost(message, optional, tag = "8")]
+    pub used: ::core::option::Option<Usage>,
+    /// Jobs with waiting tasks, these tasks, and the sum of their requests.
+    #[prost(uint32, tag = "9")]
+    pub waiting_jobs: u32,
+    #[prost(uint64, tag = "10")]
+    pub waiting_tasks: u64,
+    #[prost(message, optional, tag = "11")]
+    pub waiting: ::core::option::Option<Resources>,
+}
+/// A job with waiting tasks, or a framework that has declared some.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuedJob {
+    /// From 1. Unset: it requests no resources now.
+    #[prost(uint32, optional, tag = "1")]
+    pub position: ::core::option::Option<u32>,
+    /// Unset: a framework that is no job.
+    #[prost(uint64, optional, tag = "2")]
+    pub number: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub framework_id: ::prost::alloc::string::String,
+    /// Whose share it counts for.
+    #[prost(string, tag = "5")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub role: ::prost::alloc::string::String,
+    /// What its next task requests, and whether that may be lent.
+    #[prost(message, optional, tag = "7")]
+    pub task_resources: ::core::option::Option<Resources>,
+    #[prost(bool, tag = "8")]
+    pub revocable: bool,
+    #[prost(uint32, tag = "9")]
+    pub waiting_tasks: u32,
+    /// Its tasks start together.
+    #[prost(bool, tag = "10")]
+    pub is_gang: bool,
+    #[prost(int32, tag = "11")]
+    pub priority: i32,
+    /// How long its next task has waited.
+    #[prost(uint64, tag = "12")]
+    pub waited_ms: u64,
+    #[prost(enumeration = "QueueState", tag = "13")]
+    pub state: i32,
+    /// A sentence. Empty while it only waits for resources.
+    #[prost(string, tag = "14")]
+    pub reason: ::prost::alloc::string::String,
+    /// When its next task is expected to start, in milliseconds since 1970 (UTC). Unset: not asked for, or nobody knows.
+    #[prost(uint64, optional, tag = "15")]
+    pub estimated_start_ms: ::core::option::Option<u64>,
+    /// Hostnames of the nodes where that is expected, at most 10.
+    #[prost(string, repeated, tag = "16")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whose tasks hold what it needs, at most 10 users.
+    #[prost(message, repeated, tag = "17")]
+    pub in_the_way: ::prost::alloc::vec::Vec<Blocker>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Blocker {
+    /// Empty: all users that the caller may not see.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub tasks: u32,
+    #[prost(message, optional, tag = "3")]
+    pub held: ::core::option::Option<Resources>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueuePosition {
+    /// Of a job.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint32, tag = "2")]
+    pub position: u32,
+    /// No job before it wants the same kind of resources, guaranteed or lent.
+    #[prost(bool, tag = "3")]
+    pub is_first: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetUsageReportRequest {
+    /// In milliseconds since 1970 (UTC), rounded down to a full hour. 0: all that the allocator has, at most 90 days.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// Empty: all that the caller may see.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+/// The leading allocator samples the cluster every 15 seconds, and keeps the sums by hour in its own state directory.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UsageReport {
+    /// The period of the report. It begins no earlier than the allocator's data.
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub to_ms: u64,
+    /// The most held CPU time first. At most 5,000.
+    #[prost(message, repeated, tag = "3")]
+    pub users: ::prost::alloc::vec::Vec<UserUsage>,
+    #[prost(uint32, tag = "4")]
+    pub total_users: u32,
+    /// For so much of the period this allocator was down or a standby, and has counted nothing.
+    #[prost(uint64, tag = "5")]
+    pub missing_ms: u64,
+    /// The caller may not see all users.
+    #[prost(bool, tag = "6")]
+    pub is_restricted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UserUsage {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// What the user's tasks have requested, times how long they have run.
+    #[prost(double, tag = "2")]
+    pub held_cpu_seconds: f64,
+    #[prost(double, tag = "3")]
+    pub held_memory_mib_seconds: f64,
+    #[prost(double, tag = "4")]
+    pub held_gpu_seconds: f64,
+    /// The part of `held_cpu_seconds` that was lent.
+    #[prost(double, tag = "5")]
+    pub lent_cpu_seconds: f64,
+    /// Unset: none of the user's tasks was measured.
+    #[prost(double, optional, tag = "6")]
+    pub used_cpu_seconds: ::core::option::Option<f64>,
+    /// How long at least one job of the user has waited for resources.
+    #[prost(double, tag = "7")]
+    pub waiting_seconds: f64,
+    /// The same, summed over the waiting tasks of these jobs.
+    #[prost(double, tag = "8")]
+    pub waiting_task_seconds: f64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum QueueState {
+    Unspecified = 0,
+    /// it requests resources
+    Waiting = 1,
+    /// capacity is kept for it as other tasks finish
+    Reserved = 2,
+    /// tasks are being preempted for it
+    Preempting = 3,
+    /// as in WhyAnswer
+    Impossible = 4,
+    Paused = 5,
+    /// it waits for other jobs
+    Dependency = 6,
+    /// it requests nothing for another reason, such as `max_running`
+    Blocked = 7,
+}
+impl QueueState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "QUEUE_STATE_UNSPECIFIED",
+            Self::Waiting => "QUEUE_STATE_WAITING",
+            Self::Reserved => "QUEUE_STATE_RESERVED",
+            Self::Preempting => "QUEUE_STATE_PREEMPTING",
+            Self::Impossible => "QUEUE_STATE_IMPOSSIBLE",
+            Self::Paused => "QUEUE_STATE_PAUSED",
+            Self::Dependency => "QUEUE_STATE_DEPENDENCY",
+            Self::Blocked => "QUEUE_STATE_BLOCKED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "QUEUE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "QUEUE_STATE_WAITING" => Some(Self::Waiting),
+            "QUEUE_STATE_RESERVED" => Some(Self::Reserved),
+            "QUEUE_STATE_PREEMPTING" => Some(Self::Preempting),
+            "QUEUE_STATE_IMPOSSIBLE" => Some(Self::Impossible),
+            "QUEUE_STATE_PAUSED" => Some(Self::Paused),
+            "QUEUE_STATE_DEPENDENCY" => Some(Self::Dependency),
+            "QUEUE_STATE_BLOCKED" => Some(Self::Blocked),
+            _ => None,
+        }
+    }
+}
 /// The first message has no data, and the others have only data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutInputRequest {
@@ -6867,6 +7123,9 @@ pub struct EndedTask {
     /// As in TaskAttempt.
     #[prost(bool, tag = "19")]
     pub continues: bool,
+    /// When its job was submitted. Unset: its framework is no job.
+    #[prost(uint64, optional, tag = "20")]
+    pub submitted_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterRequest {
@@ -7267,6 +7526,9 @@ pub struct FrameworkState {
     /// With GetClusterRequest.jobs, of an array of more than 10,000 tasks: how many of them `job_tasks` leaves out.
     #[prost(uint32, tag = "17")]
     pub job_tasks_omitted: u32,
+    /// Of a job: all its waiting tasks. `wanted` has only those that it has declared so far.
+    #[prost(uint32, optional, tag = "18")]
+    pub job_tasks_waiting: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobTaskState {
@@ -8242,6 +8504,50 @@ pub mod operator_client {
             req.extensions_mut().insert(GrpcMethod::new("headroom.v1.Operator", "Why"));
             self.inner.unary(req, path, codec).await
         }
+        /// What each user holds, uses and waits for, and the waiting jobs in their order.
+        pub async fn get_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/GetQueue",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "GetQueue"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What each user has held and used in a period, and how long they have waited.
+        pub async fn get_usage_report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetUsageReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageReport>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.Operator/GetUsageReport",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.Operator", "GetUsageReport"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Finds one task by its full name, and can wait for its end. Active tasks and those that wait for
         /// resources take precedence over ended ones, of which the newest counts.
         pub async fn find_task(
@@ -8669,6 +8975,16 @@ pub mod operator_server {
             &self,
             request: tonic::Request<super::WhyRequest>,
         ) -> std::result::Result<tonic::Response<super::WhyAnswer>, tonic::Status>;
+        /// What each user holds, uses and waits for, and the waiting jobs in their order.
+        async fn get_queue(
+            &self,
+            request: tonic::Request<super::GetQueueRequest>,
+        ) -> std::result::Result<tonic::Response<super::Queue>, tonic::Status>;
+        /// What each user has held and used in a period, and how long they have waited.
+        async fn get_usage_report(
+            &self,
+            request: tonic::Request<super::GetUsageReportRequest>,
+        ) -> std::result::Result<tonic::Response<super::UsageReport>, tonic::Status>;
         /// Finds one task by its full name, and can wait for its end. Active tasks and those that wait for
         /// resources take precedence over ended ones, of which the newest counts.
         async fn find_task(
@@ -9674,6 +9990,94 @@ pub mod operator_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = WhySvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/GetQueue" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetQueueSvc<T: Operator>(pub Arc<T>);
+                    impl<T: Operator> tonic::server::UnaryService<super::GetQueueRequest>
+                    for GetQueueSvc<T> {
+                        type Response = super::Queue;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetQueueRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::get_queue(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetQueueSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/headroom.v1.Operator/GetUsageReport" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetUsageReportSvc<T: Operator>(pub Arc<T>);
+                    impl<
+                        T: Operator,
+                    > tonic::server::UnaryService<super::GetUsageReportRequest>
+                    for GetUsageReportSvc<T> {
+                        type Response = super::UsageReport;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetUsageReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Operator>::get_usage_report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetUsageReportSvc(inner);
                         let codec = crate::codec::SmallCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11497,6 +11901,11 @@ pub struct JobRecord {
     /// Why the last checkpoint of one of its unfinished tasks was not stored, with that task's ID. Empty: all were.
     #[prost(string, tag = "33")]
     pub checkpoint_problem: ::prost::alloc::string::String,
+    /// What its first task requests, and whether that may be lent. Only in ListJobs with `with_requests`, for live jobs.
+    #[prost(message, optional, tag = "36")]
+    pub task_resources: ::core::option::Option<Resources>,
+    #[prost(bool, tag = "37")]
+    pub revocable: bool,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11819,6 +12228,9 @@ pub struct ListJobsRequest {
     /// One of `numbers` that no job has selects the job before it, which may have reserved it (Job.reserved_numbers).
     #[prost(bool, tag = "13")]
     pub or_preceding: bool,
+    /// Includes JobRecord.task_resources and `revocable`.
+    #[prost(bool, tag = "14")]
+    pub with_requests: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {

@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 16] = [
+const HEADROOM: [&str; 17] = [
     "resources",
     "container_options",
     "container",
@@ -18,6 +18,7 @@ const HEADROOM: [&str; 16] = [
     "exec",
     "guard",
     "lending",
+    "queue",
     "agent",
     "scheduler",
     "operator",

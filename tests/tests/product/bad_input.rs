@@ -182,8 +182,7 @@ fn a_task_larger_than_every_node_is_reported_as_impossible() {
     let run = cluster.start(&["run", "--name", "huge", "--memory", "900000GiB", "--", "true"]);
     let why = wait_for("headroom why knows the task", || {
         let why = cluster.headroom(&["why", "huge", "--json"]);
-        // That is the answer between a submission and the job's first request.
-        (why.code == 5 && !why.out.contains("waits for other tasks")).then_some(why)
+        (why.code == 5).then_some(why)
     });
     let answer = why.json();
     assert_eq!(answer["impossible"], true, "{answer}");

@@ -268,6 +268,7 @@ documents! {
     security: "docs/guides/security.md",
     services: "docs/guides/services.md",
     sharing: "docs/guides/roles-and-quotas.md",
+    sharing_a_cluster: "docs/guides/sharing-a-cluster.md",
     simulate: "docs/guides/simulating-schedules.md",
     watching: "docs/guides/monitoring.md",
 }

@@ -14,6 +14,7 @@ mod options;
 mod pipelines;
 mod published;
 mod python_client;
+mod queue;
 mod results;
 mod serial;
 mod several_nodes;

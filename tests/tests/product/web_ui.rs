@@ -84,18 +84,21 @@ fn the_page_learns_who_runs_who_waits_and_who_lends() {
     let address = cluster.address();
     let _web = cluster.run_named("web", &["--cpus", "2", "--", "sh", "-c", "echo hello; sleep 1h"]);
     let _huge = cluster.start(&["run", "--name", "huge", "--cpus", "1000", "--", "true"]);
-    let sample = wait_for("a snapshot with a waiting task", || {
+    let queue = wait_for("the queue has the waiting task", || {
+        let queue = get_json(address, "/v1/queue?estimates=1");
+        (queue["jobs"][0]["state"] == "QUEUE_STATE_IMPOSSIBLE").then_some(queue)
+    });
+    assert!(queue["jobs"][0]["reason"].as_str().is_some_and(|why| why.contains("1000")));
+    let sample = wait_for("a snapshot with the running task", || {
         let events = events(address, "cluster");
         assert_eq!(events[0].0, "reader");
         assert_eq!(events[0].1["may_switch"], true);
         let (_, sample) = events.into_iter().next_back()?;
-        (sample["waiting"]["tasks"] == 1).then_some(sample)
+        (sample["running"] == 1).then_some(sample)
     });
-    assert_eq!((&sample["nodes"], &sample["running"]), (&1.into(), &1.into()));
+    assert_eq!(sample["nodes"], 1);
     assert_eq!(sample["bars"][0]["reserved"], 2.0);
-    assert!(
-        sample["waiting"]["longest"][0]["why"].as_str().is_some_and(|why| why.contains("1000"))
-    );
+    assert_eq!(sample["bars"][0]["held"], 2.0);
     lists(address);
     switch(address);
 }

@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 83] = [
+const METHODS: [(&str, Need); 85] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -105,6 +105,8 @@ const METHODS: [(&str, Need); 83] = [
     ("Operator/GetCluster", Need::Nothing),
     ("Operator/GetMaintenance", Need::Reading(Act::GetMaintenanceSchedules)),
     ("Operator/Why", Need::Nothing),
+    ("Operator/GetQueue", Need::Nothing),
+    ("Operator/GetUsageReport", Need::Nothing),
     ("Operator/GetDefaultUser", Need::Nothing),
     ("Operator/ListTaskStarts", Need::Ownership),
     ("Operator/FindTask", Need::Nothing),
@@ -149,13 +151,15 @@ const METHODS: [(&str, Need); 83] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 11] = [
     "/metrics",
     "/page",
     "/api/v1",
     "/v1/events",
     "/v1/jobs",
     "/v1/inputs",
+    "/v1/queue",
+    "/v1/usage",
     "/v1/why",
     "/grpc.reflection",
     "/grpc.health",

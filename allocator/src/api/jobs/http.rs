@@ -55,6 +55,8 @@ pub(crate) fn routes(service: JobService, events: EventService) -> Router {
         .route("/v1/jobs/{job}/pause", post(call!(pause_job)))
         .route("/v1/jobs/{job}/update", post(call!(update_job)))
         .route("/v1/nodes", get(call!(list_job_nodes)))
+        .route("/v1/queue", get(call!(operator.get_queue)))
+        .route("/v1/usage", get(call!(operator.get_usage_report)))
         .route("/v1/why", get(call!(operator.why)))
         .route("/v1/inputs", post(put_input))
         .route(

@@ -59,8 +59,14 @@ impl JobService {
         let (viewer, most) = (rights.viewer(""), page_size(request.page_size, MAX_JOBS_PER_PAGE));
         Ok(self
             .driver
-            .query_jobs(move |_, jobs, now| {
-                records::list(&jobs.engine, &viewer, &request, (most, now.unix_ms))
+            .query_jobs(move |state, jobs, now| {
+                let mut page = records::list(&jobs.engine, &viewer, &request, (most, now.unix_ms));
+                if request.with_requests {
+                    page.jobs
+                        .iter_mut()
+                        .for_each(|job| records::add_request(state, &jobs.engine, job));
+                }
+                page
             })
             .await?)
     }

@@ -24,6 +24,8 @@ pub(crate) const MAX_MEASURED_JOBS: usize = 500;
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     pub(crate) jobs: JobsUsage,
+    /// `None`: the allocator has not answered.
+    pub(crate) waiting_tasks: Option<usize>,
     /// By kind.
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) webhooks: Webhooks,
@@ -71,8 +73,16 @@ const WEBHOOK: [Metric<Arc<WebhookStatus>>; 2] = [
     }),
 ];
 
-pub(super) fn register(registry: &mut Registry, Activity { jobs, events, webhooks, .. }: Activity) {
+pub(super) fn register(
+    registry: &mut Registry,
+    Activity { jobs, waiting_tasks, events, webhooks, .. }: Activity,
+) {
     use JobState::{Cancelling, Failing, Paused, Running, Scheduled, Waiting};
+    if let Some(tasks) = waiting_tasks {
+        let help =
+            "Tasks that wait: all of each job, and those that other frameworks have declared";
+        gauge("tasks_waiting", help, tasks as f64).register(registry);
+    }
     let sum = |a, b| a + b;
     let own: fn(&f64) -> _ = |value| Some(*value);
     let by_state = [Waiting, Scheduled, Paused, Running, Failing, Cancelling].map(|state| {

@@ -103,10 +103,12 @@ pub(super) fn add_jobs(
     cluster: &mut v1::Cluster,
 ) {
     let job = |id: &str| engine.of_framework(id.parse().ok()?).filter(|job| job.has_spec());
-    for framework in cluster.frameworks.iter_mut().filter(|_| with_tasks) {
-        job(&framework.framework_id)
-            .into_iter()
-            .for_each(|job| jobs::records::add_to_framework(job, framework));
+    for framework in &mut cluster.frameworks {
+        let Some(job) = job(&framework.framework_id) else { continue };
+        framework.job_tasks_waiting = Some(job.backlog(now).map_or(0, |it| count(it.tasks)));
+        if with_tasks {
+            jobs::records::add_to_framework(job, framework);
+        }
     }
     for row in cluster.waiting.iter_mut().filter(|row| !row.reason.is_empty()) {
         let selected = job(&row.framework_id).map(|job| Selected {

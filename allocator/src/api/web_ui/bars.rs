@@ -21,6 +21,8 @@ pub(super) struct Bar {
     capacity: f64,
     /// Nobody else gets it: held by guaranteed tasks, or kept for roles.
     reserved: f64,
+    /// By guaranteed and lent tasks together, as `headroom status` has it.
+    held: f64,
     /// By everything that runs there.
     used: Metric,
     /// The part of `used` that lent work uses.
@@ -57,6 +59,7 @@ pub(super) struct Sums {
     pub(super) nodes: usize,
     capacity: Amounts,
     reserved: Amounts,
+    held: Amounts,
     pub(super) lent: Amounts,
     lendable: Amounts,
     used: [Measured; KINDS],
@@ -73,6 +76,7 @@ impl Sums {
         self.nodes += 1;
         self.capacity = self.capacity.plus(agent.total.amounts);
         self.reserved = self.reserved.plus(reserved(agent));
+        self.held = self.held.plus(agent.sums().held);
         self.lent = self.lent.plus(agent.lent);
         self.lendable = self.lendable.plus(agent.free_revocable());
         let usage = agent.usage();
@@ -115,6 +119,7 @@ impl Sums {
             kind: ResourceKind::FIELDS[kind],
             capacity: units(self.capacity),
             reserved: units(self.reserved),
+            held: units(self.held),
             used,
             used_by_lent: by_lent,
             forecast: self.forecast[kind].metric(if has_forecast { NOT_YET } else { NO_FORECAST }),

@@ -5,17 +5,11 @@ use super::{
     bundle,
     owners::{Owners, Work},
     strip::Strip,
-    task_row::{Entry, Row, all_wanted},
-    top_k::Top,
     unhealthy::{HealthSummary, Introductions, Unhealthy},
 };
 use crate::state::view::View;
 use headroom_allocator_core::{losses::LossLimit, machine::State};
 use serde::Serialize;
-use std::cmp::Reverse;
-
-/// Waiting tasks that are shown, those that have waited longest.
-const MAX_WAITING: usize = 6;
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Cluster {
@@ -29,7 +23,6 @@ pub(super) struct Cluster {
     strip: Strip,
     lending: Lending,
     owners: Owners,
-    waiting: Waiting,
     #[serde(rename = "unwell")]
     unhealthy: Unhealthy,
     running: usize,
@@ -47,20 +40,6 @@ struct Lending {
     reclaims: u64,
     /// Why no node lends, where one reason is known.
     why_not: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct Waiting {
-    tasks: usize,
-    /// `None`: the reader may not see whose they are.
-    longest: Option<Vec<Waiter>>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct Waiter {
-    #[serde(flatten)]
-    row: Row,
-    why: String,
 }
 
 impl Cluster {
@@ -89,7 +68,6 @@ impl Cluster {
                 why_not: why_not_lending(state),
             },
             owners: work.owners(view),
-            waiting: waiting(view),
             unhealthy: health.report(),
             running: work.running,
             troubles: trouble.into_iter().chain(overdue(state)).collect(),
@@ -99,25 +77,8 @@ impl Cluster {
     /// Without names of tasks, for readers who may not see those of others.
     pub(super) fn without_names(mut self) -> Self {
         self.owners.longest.clear();
-        self.waiting.longest = None;
         self
     }
-}
-
-fn waiting(view: &View) -> Waiting {
-    let mut longest = Top::new(MAX_WAITING);
-    let mut tasks = 0;
-    for wanted in all_wanted(&view.state) {
-        tasks += 1;
-        longest.offer(Reverse(wanted.want.since), wanted);
-    }
-    let waiter = |wanted: &_| {
-        let entry = Entry::Wanted(*wanted);
-        // Each node is examined for this.
-        let why = view.state.why(view.now, entry.id());
-        Waiter { row: entry.row(view), why: why.map(|why| why.summary).unwrap_or_default() }
-    };
-    Waiting { tasks, longest: Some(longest.rows().map(waiter).collect()) }
 }
 
 /// The reason of the first node, if none lends.

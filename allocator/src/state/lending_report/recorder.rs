@@ -3,6 +3,7 @@
 use super::{
     counter::{Phase, Reading},
     store::Store,
+    user_hours::Sample,
 };
 use headroom_allocator_core::time::millis;
 use headroom_server::clock::since_1970;
@@ -29,6 +30,7 @@ type Reader = Box<dyn FnOnce(Result<&Store, &str>) + Send>;
 
 enum Message {
     Readings(Vec<Reading>),
+    Samples(Vec<Sample>),
     Read(Reader),
 }
 
@@ -58,6 +60,13 @@ impl Recorder {
         }
     }
 
+    /// Never waits.
+    pub(crate) fn add_samples(&self, samples: Vec<Sample>) {
+        if self.messages.try_send(Message::Samples(samples)).is_err() {
+            warn!("`headroom usage` misses a sample: its file is not written fast enough");
+        }
+    }
+
     /// Reads the store when it has all that was added before.
     pub(crate) async fn read<R: Send + 'static>(
         &self,
@@ -82,15 +91,17 @@ fn describe(store: &Store, error: &redb::Error) -> String {
 
 fn run(mut store: Store, inbox: &Receiver<Message>) {
     let (mut readings, mut has_failed) = (Vec::new(), false);
+    let mut samples = Vec::new();
     while let Ok(first) = inbox.recv() {
         let mut readers = Vec::new();
         for message in std::iter::once(first).chain(inbox.try_iter().take(MAX_WAITING)) {
             match message {
                 Message::Readings(more) => readings.extend(more),
+                Message::Samples(more) => samples.extend(more),
                 Message::Read(reader) => readers.push(reader),
             }
         }
-        let written = store.write(millis(since_1970()), &readings);
+        let written = store.write(millis(since_1970()), &readings, &samples);
         let problem = written.err().map(|error| describe(&store, &error));
         if let Some(problem) = problem.as_ref().filter(|_| !has_failed) {
             warn!("cannot write the lending report, and will try again: {problem}");
@@ -99,6 +110,7 @@ fn run(mut store: Store, inbox: &Receiver<Message>) {
         // Counters that still grow are read again.
         readings.retain(|reading| has_failed && reading.phase != Phase::Running);
         readings.truncate(MAX_WAITING);
+        samples.truncate(if has_failed { MAX_WAITING } else { 0 });
         for reader in readers {
             reader(problem.as_deref().map_or(Ok(&store), Err));
         }

@@ -1,6 +1,9 @@
 //! The file `lending.redb` in the state directory. It is created when there is something to count.
 
-use super::counter::{Counter, HOUR_MS, Reading, Subject, Totals, count, hour_of};
+use super::{
+    counter::{Counter, HOUR_MS, Reading, Subject, Totals, count, hour_of},
+    user_hours::{self, MAX_USER_HOURS, Sample, UserSums},
+};
 use headroom_server::ownership::open_flags;
 use redb::{
     Builder, Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
@@ -59,6 +62,7 @@ pub(crate) struct Store {
     written_ms: Option<u64>,
     max_rows: u64,
     max_counters: u64,
+    max_user_hours: u64,
 }
 
 impl Store {
@@ -70,21 +74,33 @@ impl Store {
             written_ms: None,
             max_rows: MAX_REPORT_ROWS,
             max_counters: MAX_COUNTERS,
+            max_user_hours: MAX_USER_HOURS,
         }
     }
 
-    /// Counts all readings, or none of them.
-    pub(crate) fn write(&mut self, now_ms: u64, readings: &[Reading]) -> Result<(), redb::Error> {
-        if readings.is_empty() && !self.path.exists() {
+    /// Counts all readings and samples, or none of them.
+    pub(crate) fn write(
+        &mut self,
+        now_ms: u64,
+        readings: &[Reading],
+        samples: &[Sample],
+    ) -> Result<(), redb::Error> {
+        if readings.is_empty() && samples.is_empty() && !self.path.exists() {
             return Ok(());
         }
         let database = self.database.take().map_or_else(|| open(&self.path), Ok)?;
         let transaction = database.begin_write()?;
         let since_ms = self.begin(&transaction, now_ms)?;
-        let has_changed = add(&transaction, readings, since_ms, now_ms)?;
+        let has_changed = add(&transaction, readings, since_ms, now_ms)? || !samples.is_empty();
+        user_hours::add(&transaction, samples, self.term_ms)?;
         if has_changed || self.written_ms.is_none_or(|at| now_ms.abs_diff(at) >= IDLE_WRITE_MS) {
             remove_hours(&transaction, since_ms, self.max_rows)?;
             remove_counters(&transaction, now_ms, self.max_counters)?;
+            user_hours::remove(
+                &transaction,
+                hour_of(now_ms.saturating_sub(MAX_AGE_MS)),
+                self.max_user_hours,
+            )?;
             transaction.commit()?;
             self.written_ms = Some(now_ms);
         } else {
@@ -140,6 +156,15 @@ impl Store {
         }
         let since = transaction.open_table(META)?.get("since_ms")?;
         Ok(Coverage { since_ms: since.map_or(self.term_ms, |since| since.value()), gaps })
+    }
+
+    /// As [`Self::read`], for what users have held.
+    pub(crate) fn read_users(&self, from_ms: u64) -> Result<(UserSums, Coverage), redb::Error> {
+        let sums = match &self.database {
+            Some(database) => user_hours::sum(database, from_ms)?,
+            None => UserSums { since_ms: self.term_ms, ..UserSums::default() },
+        };
+        Ok((sums, self.read(u64::MAX, &mut |_, _, _| {})?))
     }
 }
 
@@ -257,7 +282,10 @@ fn remove_counters(
 
 #[cfg(test)]
 mod tests {
-    use super::super::counter::{Phase, tests::task};
+    use super::super::{
+        counter::{Phase, tests::task},
+        user_hours::UserTotals,
+    };
     use super::*;
 
     fn sum(store: &Store) -> (Totals, Coverage) {
@@ -270,15 +298,17 @@ mod tests {
     fn a_restart_counts_what_was_missed_and_nothing_twice() {
         let dir = tempfile::tempdir().unwrap();
         let mut store = Store::new(dir.path(), 0);
-        store.write(1_000, &[]).unwrap();
+        store.write(1_000, &[], &[]).unwrap();
         assert!(!store.path.exists(), "nothing was lent");
         let preempted = task(2, 5.0, 9_000, Phase::Preempted);
-        store.write(10_000, &[task(1, 10.0, 10_000, Phase::Running), preempted.clone()]).unwrap();
+        store
+            .write(10_000, &[task(1, 10.0, 10_000, Phase::Running), preempted.clone()], &[])
+            .unwrap();
         let mut next = Store::new(dir.path(), 50_000);
         let readings = [task(1, 60.0, 60_000, Phase::Running), preempted];
-        assert!(next.write(60_000, &readings).is_err(), "the last term still has the file");
+        assert!(next.write(60_000, &readings, &[]).is_err(), "the last term still has the file");
         drop(store);
-        next.write(60_000, &readings).unwrap();
+        next.write(60_000, &readings, &[]).unwrap();
         let totals = Totals {
             cpu_seconds: 65.0,
             preempted_tasks: 1,
@@ -296,15 +326,38 @@ mod tests {
             let now_ms = hour * HOUR_MS;
             let long = task(0, hour as f64, now_ms, Phase::Running);
             let short = task(hour, 1.0, now_ms, Phase::Finished);
-            store.write(now_ms, &[long, Reading { started_ms: now_ms - 1, ..short }]).unwrap();
+            store.write(now_ms, &[long, Reading { started_ms: now_ms - 1, ..short }], &[]).unwrap();
         }
         let (totals, coverage) = sum(&store);
         assert_eq!((totals.cpu_seconds, coverage.since_ms), (8.0, 6 * HOUR_MS));
         let transaction = store.database.as_ref().unwrap().begin_read().unwrap();
         assert!(transaction.open_table(COUNTERS).unwrap().len().unwrap() <= 4);
-        store.write(MAX_AGE_MS + 9 * HOUR_MS, &[]).unwrap();
+        store.write(MAX_AGE_MS + 9 * HOUR_MS, &[], &[]).unwrap();
         let (totals, coverage) = sum(&store);
         assert_eq!((totals.cpu_seconds, coverage.since_ms), (2.0, 9 * HOUR_MS));
+    }
+
+    #[test]
+    fn the_hours_of_users_add_up_over_terms_and_are_bounded() {
+        let dir = tempfile::tempdir().unwrap();
+        let sample = |user: &str, hour, used_cpu_seconds| Sample {
+            user: user.into(),
+            at_ms: hour * HOUR_MS,
+            totals: UserTotals { held_cpu_seconds: 2.0, used_cpu_seconds, ..UserTotals::default() },
+        };
+        let first = [sample("ann", 1, Some(1.0)), sample("ann", 1, None), sample("bob", 1, None)];
+        Store::new(dir.path(), 5).write(HOUR_MS, &[], &first).unwrap();
+        let mut store = Store { max_user_hours: 3, ..Store::new(dir.path(), 2 * HOUR_MS) };
+        store.write(2 * HOUR_MS, &[], &[sample("ann", 2, Some(0.5))]).unwrap();
+        let (sums, coverage) = store.read_users(0).unwrap();
+        let of =
+            |user: &str| (sums.by_user[user].held_cpu_seconds, sums.by_user[user].used_cpu_seconds);
+        assert_eq!((of("ann"), of("bob")), ((6.0, Some(1.5)), (2.0, None)));
+        assert_eq!((sums.since_ms, coverage.gaps), (5, vec![(HOUR_MS, 2 * HOUR_MS)]));
+
+        store.write(3 * HOUR_MS, &[], &[sample("ann", 3, None)]).unwrap();
+        let (sums, _) = store.read_users(0).unwrap();
+        assert_eq!((sums.since_ms, sums.by_user.len()), (2 * HOUR_MS, 1));
     }
 
     #[test]
@@ -313,10 +366,10 @@ mod tests {
             [|_| vec![7; 9_000], |bytes| bytes[..5_000].to_vec()];
         for damage in damages {
             let dir = tempfile::tempdir().unwrap();
-            Store::new(dir.path(), 0).write(1, &[task(1, 1.0, 1, Phase::Finished)]).unwrap();
+            Store::new(dir.path(), 0).write(1, &[task(1, 1.0, 1, Phase::Finished)], &[]).unwrap();
             let mut store = Store::new(dir.path(), 7);
             fs::write(&store.path, damage(fs::read(&store.path).unwrap())).unwrap();
-            store.write(9, &[]).unwrap();
+            store.write(9, &[], &[]).unwrap();
             assert_eq!(sum(&store), (Totals::default(), Coverage { since_ms: 7, gaps: vec![] }));
             assert!(dir.path().join("lending.redb.bad").exists());
         }

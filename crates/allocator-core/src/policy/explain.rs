@@ -271,7 +271,9 @@ impl State {
         Some(Why::settled(format!("task {name} does not wait: it has finished, {state}{message}")))
     }
 
-    fn why_framework(&self, now: Time, framework: &Framework) -> Why {
+    /// Why a framework waits, or that it does not.
+    #[must_use]
+    pub fn why_framework(&self, now: Time, framework: &Framework) -> Why {
         let name = &framework.info.name;
         if !framework.connected {
             let hint = "it must subscribe again; until then nothing is offered to it".to_owned();

@@ -122,6 +122,24 @@ impl Engine {
         Some(check_size(explanation, job, now, state, position))
     }
 
+    /// Why a job with waiting tasks is not in the core's queue. Unlike [`Self::why`], it examines no node's size.
+    #[must_use]
+    pub fn why_not_requesting(&self, now: Now, state: &State, job: &Job) -> String {
+        let name = &job.summary().name;
+        let explanation = match job.backlog_positions().next() {
+            Some(position) if may_launch(job) && !job.is_held(position) => {
+                why_task(job, now, state, position)
+            }
+            _ => self.why_held(job, name, None),
+        };
+        match explanation {
+            Explanation::Own(why) => why.summary,
+            Explanation::Core(_) | Explanation::Behind { .. } => {
+                format!("{name} is about to start")
+            }
+        }
+    }
+
     /// What is wrong with the job's input, starts or checkpoints. It names files, so it is only for the job's owner.
     #[must_use]
     pub fn file_hints(&self, selected: &Selected) -> Vec<String> {
@@ -361,7 +379,19 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
             // A job on one node asks for all its tasks at once.
             Some(whole) if whole == job.summary().framework_name => Explanation::Core(whole),
             Some(first) => Explanation::Behind { task_id: id, first },
-            None => waits(format!("{id} waits for other tasks of its job"), Vec::new()),
+            None => waits(why_no_request(job, now, &id), Vec::new()),
         }
+    }
+}
+
+/// Nothing holds the task itself back, but its job requests nothing.
+fn why_no_request(job: &Job, now: Now, id: &str) -> String {
+    let is_due = |position| job.stage(now.time, position) == Stage::Due;
+    if job.spec().gang.is_some() && !(0..job.tasks.count()).all(is_due) {
+        format!("{id} waits until all tasks of its gang can start again")
+    } else if job.attempts.last_of(id).is_some() {
+        format!("{id} has exited, and is about to request resources again")
+    } else {
+        format!("{id} is about to request resources")
     }
 }

@@ -94,10 +94,18 @@ fn show_config() -> Result<(), Error> {
 
 async fn show_jobs(cluster: &Cluster, ids: Vec<JobId>, is_one_line: bool) -> Result<(), Error> {
     let filter = Filter { ids: cluster.resolve(ids).await?, ..Filter::default() };
-    let mut jobs =
-        squeue::list(cluster, &filter.ids, true, async |jobs| Ok(filter.jobs(jobs))).await?;
+    let mut jobs = squeue::list(cluster, squeue::request(&filter.ids, true), async |jobs| {
+        Ok(filter.jobs(jobs))
+    })
+    .await?;
     job::add_specs(cluster, &mut jobs).await?;
-    let rows = job::fold(filter.rows(cluster, jobs).await?);
+    let mut rows = job::fold(filter.rows(cluster, jobs).await?);
+    if rows.iter().any(|row| row.state == State::Pending) {
+        job::add_positions(
+            &mut rows,
+            &crate::queue::positions(cluster, &filter.ids, true, &[]).await?,
+        );
+    }
     match &*paragraphs(rows.iter().map(lines), is_one_line) {
         "" if filter.ids.is_empty() => print("No jobs in the system\n"),
         "" => Err(Error::UnknownJob),
@@ -174,7 +182,7 @@ fn lines(row: &Row) -> Vec<String> {
             time::limit(summary.time_limit_min, time::long)
         ),
         format!("SubmitTime={}", point(Some(record.submitted_ms))),
-        format!("StartTime={} EndTime={}", point(row.started_ms()), point(row.end_ms())),
+        format!("StartTime={} EndTime={}", point(row.start_ms()), point(row.end_ms())),
         format!("Partition={}", summary.partition()),
         format!(
             "NodeList={} BatchHost={node}",

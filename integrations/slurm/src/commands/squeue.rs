@@ -5,6 +5,7 @@ use crate::{
     cluster::Cluster,
     error::{Error, print},
     job::{self, Filter, LISTED_S, Row, State},
+    queue,
     request::CLUSTER_NAME,
     syntax::{
         columns::{Field, Format},
@@ -16,6 +17,7 @@ use crate::{
 };
 use headroom_proto::v1::{JobRecord, ListJobsRequest};
 use std::{cmp::Ordering, env, ffi::OsString};
+use tokio::sync::OnceCell;
 
 const USAGE: &str = "squeue [OPTIONS]";
 const OPTIONS: Table = "
@@ -68,10 +70,15 @@ static FIELDS: [Field<Row>; 31] = [
     }),
     field('M', "timeused", "TIME", |row| time::short(row.elapsed_s())),
     field('l', "timelimit", "TIME_LIMIT", |row| {
-        time::limit(row.job.summary.time_limit_min, time::short)
+        if row.job.is_slurm() {
+            time::limit(row.job.summary.time_limit_min, time::short)
+        } else {
+            "N/A".into()
+        }
     }),
     field('L', "timeleft", "TIME_LEFT", |row| {
         match u64::from(row.job.summary.time_limit_min) * 60 {
+            _ if !row.job.is_slurm() => "N/A".into(),
             0 => "UNLIMITED".into(),
             limit_s => time::short(limit_s.saturating_sub(row.elapsed_s())),
         }
@@ -79,11 +86,13 @@ static FIELDS: [Field<Row>; 31] = [
     field('V', "submittime", "SUBMIT_TIME", |row| {
         time::point(Some(row.job.record.submitted_ms), "")
     }),
-    field('S', "starttime", "START_TIME", |row| time::point(row.started_ms(), "N/A")),
+    field('S', "starttime", "START_TIME", |row| time::point(row.start_ms(), "N/A")),
     field('e', "endtime", "END_TIME", |row| time::point(row.end_ms(), "N/A")),
     field('Q', "prioritylong", "PRIORITY", |row| row.job.record.priority.to_string()),
     field('E', "dependency", "DEPENDENCY", Row::dependencies),
-    field('Y', "schednodes", "SCHEDNODES", |_| NONE.into()),
+    field('Y', "schednodes", "SCHEDNODES", |row| {
+        or(row.position.as_ref().map_or("", |it| &it.expected_nodes), NONE)
+    }),
     field('Z', "workdir", "WORK_DIR", |row| row.job.directory()),
     field('o', "command", "COMMAND", |row| {
         or(row.job.spec.as_ref().map_or("", |it| &it.command), NONE)
@@ -109,13 +118,21 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         filter.states = [State::Pending, State::Running, State::Completing].map(State::long).into();
     }
     let keys = sort_keys(options.get("sort"))?;
-    let lines = list(cluster, &filter.ids, all, async |records| {
+    let positions = OnceCell::new();
+    // Scripts wait for an empty list, or cancel all that is in it. So other jobs than Slurm's need `--all`.
+    let request =
+        ListJobsRequest { with_requests: options.has("all"), ..request(&filter.ids, all) };
+    let lines = list(cluster, request, async |records| {
         let mut jobs = filter.jobs(records);
         if format.has("Zo") {
             job::add_specs(cluster, &mut jobs).await?;
         }
         let rows = filter.rows(cluster, jobs).await?;
-        let rows = if options.has("array") { rows } else { job::fold(rows) };
+        let mut rows = if options.has("array") { rows } else { job::fold(rows) };
+        if rows.iter().any(|row| row.state == State::Pending) {
+            let ask = || queue::positions(cluster, &filter.ids, format.has("SY"), &filter.users);
+            job::add_positions(&mut rows, positions.get_or_try_init(ask).await?);
+        }
         Ok(rows.iter().map(|row| Line::of(row, &format, &keys)).collect())
     });
     let mut lines = lines.await?;
@@ -129,20 +146,24 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     print(&out).map(|()| 0)
 }
 
-/// `all`: also those that have finished a moment ago. It is an error if a single job is unknown.
-pub(super) async fn list<T>(
-    cluster: &Cluster,
-    ids: &[JobId],
-    all: bool,
-    convert: impl AsyncFn(Vec<JobRecord>) -> Result<Vec<T>, Error>,
-) -> Result<Vec<T>, Error> {
-    let request = ListJobsRequest {
+/// `all`: also those that have finished a moment ago.
+pub(super) fn request(ids: &[JobId], all: bool) -> ListJobsRequest {
+    ListJobsRequest {
         all: all || !ids.is_empty(),
         numbers: ids.iter().map(|id| id.number).collect(),
         finished_since_ms: time::now_ms().saturating_sub(LISTED_S * 1_000),
         ..ListJobsRequest::default()
-    };
-    let convert = async |jobs: Vec<JobRecord>| match jobs.is_empty() && ids.len() == 1 {
+    }
+}
+
+/// It is an error if a single job is unknown.
+pub(super) async fn list<T>(
+    cluster: &Cluster,
+    request: ListJobsRequest,
+    convert: impl AsyncFn(Vec<JobRecord>) -> Result<Vec<T>, Error>,
+) -> Result<Vec<T>, Error> {
+    let is_single = request.numbers.len() == 1;
+    let convert = async |jobs: Vec<JobRecord>| match jobs.is_empty() && is_single {
         true => Err(Error::UnknownJob),
         false => convert(jobs).await,
     };
@@ -179,8 +200,8 @@ struct Line {
     text: String,
     /// One for each sort key.
     values: Vec<(u64, String)>,
-    /// Orders the lines if there is no key.
-    group: (bool, State),
+    /// Orders the lines if there is no key: the partition, the state, and the position in the queue.
+    group: (bool, State, u32),
 }
 
 impl Line {
@@ -198,7 +219,11 @@ impl Line {
         Self {
             text,
             values: keys.iter().map(value).collect(),
-            group: (row.job.summary.is_lent, row.state),
+            group: (
+                row.job.summary.is_lent,
+                row.state,
+                row.position.as_ref().map_or(u32::MAX, |it| it.rank),
+            ),
         }
     }
 

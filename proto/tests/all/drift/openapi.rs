@@ -9,7 +9,7 @@ const LINES: &str = "application/x-ndjson";
 const BYTES: &str = "application/octet-stream";
 
 /// Method, path, the gRPC call that it stands for, and the type of its answer.
-const ROUTES: [(&str, &str, &str, &str); 19] = [
+const ROUTES: [(&str, &str, &str, &str); 21] = [
     ("get", "/v1/authority", "GetAuthority", JSON),
     ("get", "/v1/events", "ListEvents", JSON),
     ("post", "/v1/inputs", "PutInput", JSON),
@@ -28,6 +28,8 @@ const ROUTES: [(&str, &str, &str, &str); 19] = [
     ("get", "/v1/jobs/{job}/wait", "WaitJob", JSON),
     ("get", "/v1/jobs/{job}/watch", "WatchJob", LINES),
     ("get", "/v1/nodes", "ListJobNodes", JSON),
+    ("get", "/v1/queue", "GetQueue", JSON),
+    ("get", "/v1/usage", "GetUsageReport", JSON),
     ("get", "/v1/why", "Why", JSON),
 ];
 

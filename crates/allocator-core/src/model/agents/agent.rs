@@ -250,7 +250,8 @@ impl Agent {
     }
 
     /// What it adds to the sums of a time step.
-    pub(super) fn sums(&self) -> Sums {
+    #[must_use]
+    pub fn sums(&self) -> Sums {
         let both = self.held.amounts.plus(self.lent);
         let held = both.min(self.total.amounts.max(self.held.amounts));
         Sums { total: self.total.amounts, held, lent: self.lent, used: self.used }
