@@ -10,6 +10,7 @@ mod metric;
 mod mixed;
 mod placements;
 mod quota;
+mod sharing;
 mod sorter;
 mod timing;
 mod why;
@@ -46,6 +47,8 @@ enum Case {
     Gangs,
     /// Many small frameworks beside a few large ones, until all their tasks run
     Mixed,
+    /// Decisions in a full lent cluster with 1,000 users and 100,000 waiting tasks
+    Sharing,
     /// 3,000 roles with a quota each
     Quota,
     /// Sorting the frameworks
@@ -121,6 +124,9 @@ fn measure_once(
     }
     if wanted(Case::Mixed) {
         mixed::measure(metrics)?;
+    }
+    if wanted(Case::Sharing) {
+        sharing::measure(large, if arguments.quick { 100 } else { 200 }, metrics)?;
     }
     if wanted(Case::Quota) {
         quota::measure(if arguments.quick { 300 } else { 3_000 }, rounds, metrics)?;

@@ -121,7 +121,9 @@ impl<'a> Cluster<'a> {
 
     /// The owners' usage changes. The nodes reclaim what they have to, and report.
     fn follow_owners(&mut self, step: usize) -> Result<(), Refusal> {
-        let (now, mut killed, mut reports) = (self.plane.at().time, Vec::new(), Vec::new());
+        let now = self.plane.at().time;
+        let mut killed = Vec::new();
+        let mut reports = Vec::new();
         for node in self.nodes.values_mut() {
             node.begin_step(now, step);
             // It checks again when tasks have been frozen for as long as it allows, and once more after each kill.

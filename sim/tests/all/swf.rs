@@ -111,6 +111,36 @@ fn headroom_serves_the_user_who_holds_least_first() {
 }
 
 #[test]
+fn a_preempted_job_starts_from_the_beginning() {
+    let jobs = [[0, 1, 1, 90_000, 90_000], [0, 1, 1, 90_000, 90_000], [100, 2, 1, 100, 100]];
+    let headroom = &replay(log(&jobs), &["--node-sizes", "1x2"])["headroom"];
+    let metric = |name: &str| headroom[name].as_f64().unwrap();
+    assert_eq!(headroom["preemptions"], 1);
+    let used_s = 180_100.0;
+    let lost_s = used_s * metric("lost_share") / (1.0 - metric("lost_share"));
+    assert!((100.0..200.0).contains(&lost_s), "{lost_s}");
+    // The victim exits 3 s after the order. It starts again when the other job has run for its 100 s.
+    let exit_s = lost_s + 3.0;
+    let delays_s = (exit_s - 100.0) + (exit_s + 100.0);
+    assert!((metric("mean_delay_s") - delays_s / 3.0).abs() < 1e-6);
+    assert!((metric("held_over_used") - (used_s + exit_s) / used_s).abs() < 1e-9);
+}
+
+#[test]
+fn headroom_backfills_only_if_it_knows_the_time_limits() {
+    // The second job waits for the whole node. The third fits into the time until then.
+    let jobs =
+        [[0, 1, 9, 400, 400], [10, 1, 10, 100, 100], [200, 1, 1, 100, 100], [310, 1, 1, 900, 900]];
+    let headroom = |time_limits| {
+        replay(log(&jobs), &["--node-sizes", "1x10", "--time-limits", time_limits])["headroom"]
+            .take()
+    };
+    let with_limits = headroom("on");
+    assert_eq!(with_limits["mean_delay_s"], (390.0 + 190.0) / 4.0);
+    assert!(headroom("off")["mean_delay_s"].as_f64() > with_limits["mean_delay_s"].as_f64());
+}
+
+#[test]
 fn a_log_with_more_jobs_than_the_history_keeps_is_replayed_whole() {
     let jobs: Vec<_> = (0..600).map(|at| [at / 2 * 100, 1, 10, 10, 10]).collect();
     let result = replay(log(&jobs), &TEN_CPUS);
