@@ -22,6 +22,8 @@ pub(crate) const BRIEF: &str = "brief";
 pub(crate) const STEADY: &str = "steady";
 /// One with this word is still saving its work when the test is over, if it is moved.
 pub(crate) const SAVING: &str = "saving";
+/// One with this word uses all the time that a kill allows it.
+pub(crate) const STUBBORN: &str = "stubborn";
 /// The time of each step in a task's life.
 const STEP: Duration = Duration::from_millis(300);
 const REPEAT: Duration = Duration::from_secs(2);
@@ -167,6 +169,7 @@ pub(crate) struct Agent {
     /// The names of all its launches.
     pub(crate) launched: Vec<String>,
     pub(crate) defect: Option<Defect>,
+    pub(crate) lends_only: bool,
     /// What it reports besides its tasks.
     pub(crate) node_report: AgentReport,
     /// When it links again. `None`: it is linked.
@@ -185,6 +188,7 @@ impl Agent {
             finished: Vec::new(),
             launched: Vec::new(),
             defect: None,
+            lends_only: false,
             node_report: AgentReport::default(),
             away_until: Some(Duration::ZERO),
             linked_at: Duration::ZERO,
@@ -204,6 +208,7 @@ impl Agent {
             instance: self.hostname.clone(),
             hostname: self.hostname.clone(),
             total: self.total.into(),
+            lends_only: self.lends_only,
             tasks: self.tasks.values().map(|task| task.held.clone()).collect(),
             ..AgentHello::default()
         })
@@ -218,14 +223,19 @@ impl Agent {
     pub(crate) fn obey(&mut self, now: Duration, order: AgentOrder) {
         match order {
             AgentOrder::Launch(order) => self.launch(now, &order),
-            AgentOrder::Kill { task, reason, .. } => {
+            AgentOrder::Kill { task, reason, grace } => {
                 let runs = |task: &&mut Task| !matches!(task.phase, Phase::Ends(_) | Phase::Over);
                 if let Some(task) = self.tasks.get_mut(&task).filter(runs) {
                     if task.command == SAVING && reason == Reason::Preempted {
                         task.held.state = TaskState::Killing;
                         return;
                     }
-                    (task.phase, task.next_step) = (Phase::Ends(reason), now + STEP);
+                    task.phase = Phase::Ends(reason);
+                    task.next_step = now + STEP;
+                    if task.command == STUBBORN {
+                        task.held.state = TaskState::Killing;
+                        task.next_step += grace.unwrap_or_default();
+                    }
                 }
             }
             AgentOrder::Promote { task, request, .. } => {

@@ -12,6 +12,7 @@ mod leader;
 mod pipelines;
 mod records;
 mod services;
+mod sharing;
 mod sizes;
 mod world;
 
@@ -86,6 +87,13 @@ enum Run {
         #[arg(long, default_value_t = 10_000)]
         seeds: u64,
     },
+    /// Four users share lent nodes while victims ignore their signal, leaders die, and owners return
+    Sharing {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 200)]
+        seeds: u64,
+    },
     /// 1,000 services of 3 on 100 agents are all changed, and leaders die
     Update,
     /// An array of 10,000 on 100 agents
@@ -139,6 +147,14 @@ enum Planted {
     RemovalForced,
     /// A task lacks one of the results that its job takes
     InputIncomplete,
+    /// Nothing is preempted for fairness
+    NoPreemption,
+    /// Each role that a user invents gives them another share
+    SharesByRole,
+    /// A preemption counts as the task's failure
+    PreemptionsCharged,
+    /// A task is preempted although all have their shares
+    Restless,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -151,7 +167,7 @@ enum Violation {
     NotSettled { right: usize, wrong: Option<String> },
     #[error("{difference}, after:\n{history}")]
     WrongAnswer { difference: String, history: String },
-    #[error("a failed start has used a retry at {at:?}")]
+    #[error("a failed start or a preemption has used a retry at {at:?}")]
     RetryCharged { at: Duration },
     #[error("task {task} was retried on the node that had failed it")]
     SameNode { task: String },
@@ -167,6 +183,10 @@ enum Violation {
     ResultLost { task: String, problem: &'static str, at: Duration },
     #[error("the input of job {job} is wrong: {problem}")]
     WrongInput { job: u64, problem: &'static str },
+    #[error("in the end, {user} holds {held} CPUs, and is owed {owed}")]
+    BelowShare { user: &'static str, held: u64, owed: u64 },
+    #[error("task {task} is preempted at {at:?}, although nobody needs that")]
+    NeedlessPreemption { task: String, at: Duration },
     #[error("refused: {0}")]
     Refused(String),
 }
@@ -188,6 +208,7 @@ fn main() -> ExitCode {
             resumptions(first_seed..first_seed + seeds, planted)
         }
         Run::Pipelines { first_seed, seeds } => results(first_seed..first_seed + seeds, planted),
+        Run::Sharing { first_seed, seeds } => shares(first_seed..first_seed + seeds, planted),
         Run::Update => update(planted),
         Run::Array => placements(planted),
         Run::Sizes { trace, runs } => days(&trace, runs, planted),
@@ -247,6 +268,16 @@ fn results(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
         "seeds {seeds:?}: no violation; {results} successes, {inputs} attempts with input, {resumptions} with a \
          checkpoint, {refusals} refused commands, {removed_nodes} removed nodes"
     );
+    Ok(())
+}
+
+fn shares(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    let run = |seed| {
+        let scenario = sharing::Scenario::of_seed(seed, planted);
+        scenario.run(seed).map_err(|violation| format!("seed {seed}, {scenario:?}: {violation}"))
+    };
+    let preempted = seeds.clone().map(run).sum::<Result<usize, _>>()?;
+    println!("seeds {seeds:?}: no violation; {preempted} tasks were preempted");
     Ok(())
 }
 

@@ -18,6 +18,7 @@ mod queue;
 mod results;
 mod serial;
 mod several_nodes;
+mod sharing;
 mod store;
 mod sweeps;
 mod uploads;

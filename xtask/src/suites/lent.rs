@@ -20,6 +20,11 @@ pub(super) fn run_soak() -> Result<()> {
     )
 }
 
+/// `cargo xtask test sharing`: `tests/tests/product/lent_servers/sharing.rs`.
+pub(super) fn run_sharing() -> Result<()> {
+    ignored_tests::run("lent_servers", "department_", 1, &[])
+}
+
 pub(super) fn run() -> Result<()> {
     let run = |filter, variables: &[(&str, PathBuf)]| {
         ignored_tests::run("lent_servers", filter, 1, variables)

@@ -106,6 +106,8 @@ pub(crate) const SUITES: &[Suite] = &[
         closed::run, &[GO, MAVEN, NPM]),
     suite("lent", "runs them and the disk guard on the reference cluster; after `yarn`",
         lent::run, &[GO, MAVEN, NPM]),
+    suite("sharing", "has five users share twelve lent nodes, and prints how long they wait",
+        lent::run_sharing, &[]),
     suite("drill", "kills allocator and agent 25 times each under short tasks",
         product::run_drill, &[]),
     suite("failover", "kills 100 leading allocators, and cuts and slows links; 20 minutes",

@@ -59,6 +59,9 @@ pub(super) fn misread(
         Some(Planted::StartsCharged) if status.reason == Reason::LaunchFailed => {
             status.reason = Reason::CommandFailed;
         }
+        Some(Planted::PreemptionsCharged) if status.reason == Reason::Preempted => {
+            status.reason = Reason::CommandFailed;
+        }
         Some(Planted::FailuresOverlooked)
             if status.state == TaskState::Failed && is_on(machine, *agent, BAD) =>
         {
