@@ -35,11 +35,11 @@ use wait::{Guesses, Wait};
 /// Nothing is preempted or reserved for a request before it has waited so long: short tasks make room by themselves.
 pub const MIN_WAIT: Duration = Duration::from_secs(20);
 /// After this time, the oldest request gets a reservation however far away its start is, if that is known.
-pub(crate) const OVERDUE: Duration = Duration::from_secs(16 * 3_600);
+pub(crate) const OVERDUE: Duration = Duration::from_secs(12 * 3_600);
 /// After this time, a request may preempt the lent tasks that have overtaken it. That needs no time limits.
-const STARVED: Duration = Duration::from_secs(48 * 3_600);
+const STARVED: Duration = Duration::from_secs(42 * 3_600);
 /// They may then lose this part of the work that it could have done since.
-const LOSS_FOR_STARVED: f64 = 0.03;
+const LOSS_FOR_STARVED: f64 = 0.02;
 
 /// A task without a time limit that is older than a request is waited for only while it is as young as this.
 const YOUNG: Duration = Duration::from_secs(120);
@@ -213,11 +213,8 @@ fn reserve(planner: &mut Planner<'_>, order: &Order, accounts: &[AccountSlot], r
         if !had_one && (reserved >= MAX_RESERVED || planner.effort >= effort_limit) {
             continue;
         }
-        if revocable
-            && waited >= STARVED
-            && state.settings.fair_preemption
-            && evict(planner, &demand, waited)
-        {
+        let may_evict = revocable && state.settings.fair_preemption;
+        if may_evict && waited >= STARVED && evict(planner, &demand, waited - STARVED) {
             continue;
         }
         let certain = planner.earliest(&demand, Guesses::None, false);
@@ -248,12 +245,11 @@ fn guessed_start(
 }
 
 /// Preempts what has overtaken a starved demand, if that loses little enough.
-fn evict(planner: &mut Planner<'_>, demand: &Demand<'_>, waited: Duration) -> bool {
+fn evict(planner: &mut Planner<'_>, demand: &Demand<'_>, starved_for: Duration) -> bool {
     let Some(since) = demand.seat.waiting_since.filter(|_| demand.seat.filters == 0) else {
         return false;
     };
-    let missed =
-        planner.shares.share(demand.total()) * waited.saturating_sub(STARVED).as_secs_f64();
+    let missed = planner.shares.share(demand.total()) * starved_for.as_secs_f64();
     planner.preempt(demand, Claim::Overtaken(since), LOSS_FOR_STARVED * missed)
 }
 

@@ -93,7 +93,8 @@ impl<'a> Planner<'a> {
         let account = demand.seat.account;
         let lent = self.shares.of_kind(account);
         let held = self.shares.held(account).plus(demand.total());
-        let claim = Claim::Fairness { lent: lent.plus(demand.total()), held };
+        let waited = self.state.now.since(demand.seat.waiting_since?);
+        let claim = Claim::Fairness { lent: lent.plus(demand.total()), held, waited };
         self.shares.falls_short(account, lent).then_some(claim)
     }
 

@@ -16,12 +16,16 @@ use std::time::Duration;
 const SMALL_CPUS_MILLI: u64 = 1_000;
 /// A little more than the default interval of checkpoints.
 const MAX_SWAPPED_WORK: Duration = Duration::from_secs(15 * 60);
+/// A task with more unsaved work than this is preempted only after a longer wait.
+const MAX_LOST_CPU_HOURS: u64 = 500;
+/// That wait is this part of the further time that the task would lose.
+const WAIT_FOR_EACH_LOST: f64 = 0.05;
 
 /// Why a demand may preempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
     /// Its person is below their fair share, and would hold this much in the end.
-    Fairness { lent: Amounts, held: Amounts },
+    Fairness { lent: Amounts, held: Amounts, waited: Duration },
     /// It has waited very long, while younger jobs have started after this time.
     Overtaken(Time),
 }
@@ -86,6 +90,12 @@ pub(crate) fn on_node(
     alone.into_iter().chain([search.victims(&taken)]).min_by(Victims::by_cost)
 }
 
+/// Without a bound, one newcomer could throw away days of a wide job that has no checkpoints.
+fn max_unsaved(victim: &Occupant, waited: Duration) -> Duration {
+    let at_once_s = MAX_LOST_CPU_HOURS * 3_600 * 1_000 / victim.in_all.cpus_milli().max(1);
+    Duration::from_secs(at_once_s).saturating_add(waited.div_f64(WAIT_FOR_EACH_LOST))
+}
+
 impl Victims {
     pub(crate) fn by_cost(&self, other: &Self) -> std::cmp::Ordering {
         let rank = |it: &Self| (!it.occupants.is_empty(), it.cost.harm);
@@ -105,8 +115,9 @@ impl Search<'_> {
         it.task.is_some()
             && it.end != End::Now
             && match self.claim {
-                Claim::Fairness { .. } => {
+                Claim::Fairness { waited, .. } => {
                     it.account != own.account
+                        && it.unsaved <= max_unsaved(it, waited)
                         && self.shares.exceeds(it.account, self.shares.of_kind(it.account))
                 }
                 Claim::Overtaken(since) => it.started > since && it.framework > own.framework,
@@ -129,7 +140,7 @@ impl Search<'_> {
 
     /// Whether an account would still have as much as the demand's. If not, it would get the next free capacity back.
     fn stays_ahead(&self, from: AccountSlot, amounts: Amounts) -> bool {
-        let Claim::Fairness { lent, held } = self.claim else { return true };
+        let Claim::Fairness { lent, held, .. } = self.claim else { return true };
         let own = self.demand.seat.account;
         self.shares.is_no_richer((own, lent), (from, self.shares.of_kind(from).minus(amounts)))
             && self.shares.is_no_richer((own, held), (from, self.shares.held(from).minus(amounts)))
