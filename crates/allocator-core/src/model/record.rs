@@ -29,7 +29,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 9;
+pub const FORMAT: u64 = 10;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
