@@ -174,6 +174,7 @@ pub(crate) async fn grant(
     let grant = args.rights.grant().unwrap_or_default();
     let may = describe(&grant);
     let opens_all_roles = rights::opens_all_roles(&grant);
+    let lacks_role = !grant.operator && grant.roles.is_empty() && !grant.users.is_empty();
     let request = SetGrantRequest { name: args.name.clone(), grant: Some(grant) };
     let set = client.access().set_grant(request).await;
     set.map_err(|status| client.failure("cannot grant the rights", &status, Subject::Nothing))?;
@@ -181,6 +182,12 @@ pub(crate) async fn grant(
     output.either(&reported, || format!("{} may: {may}", args.name))?;
     if opens_all_roles && !output.json {
         note(rights::ALL_ROLES);
+    }
+    if lacks_role && !output.json {
+        note(format!(
+            "without a role, {} cannot run jobs; repeat the command with --role '*' or another role",
+            args.name
+        ));
     }
     Ok(())
 }

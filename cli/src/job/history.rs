@@ -1,7 +1,7 @@
 //! `headroom job history`: ended tasks, with what they used.
 
 use headroom_server::clock::since_1970;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
@@ -121,6 +121,13 @@ pub(super) async fn history(
     let mut tasks: Vec<Ended> = answer.into_inner().tasks.into_iter().map(Ended::from).collect();
     if let Some(name) = &args.job {
         add_lines(&mut tasks, name, client).await?;
+        let jobs: BTreeSet<_> = tasks.iter().filter_map(|task| task.submitted_ms).collect();
+        if jobs.len() > 1 {
+            output::note(format!(
+                "these tasks are of {} jobs named {name}; a shorter --since narrows it",
+                jobs.len()
+            ));
+        }
     }
     if tasks.len() == args.most as usize {
         let more = "-n takes up to 10000, and a job's name or a shorter --since narrows it";
