@@ -6,6 +6,7 @@ mod credentials;
 pub(crate) mod ended;
 pub(crate) mod events;
 mod launch;
+mod limits;
 mod migration;
 pub(crate) mod overview;
 pub(crate) mod queue;
@@ -13,7 +14,6 @@ pub mod records;
 pub mod results_of;
 pub mod spec;
 pub mod submission;
-mod time_limit;
 pub(crate) mod usage;
 
 use crate::convert::{task::container_status, task_metadata};
@@ -409,7 +409,7 @@ impl Jobs {
         {
             return Ok(job.number());
         }
-        time_limit::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
+        limits::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.submit(moment, submission, core.subscriber(session, None))?)
     }
@@ -426,13 +426,13 @@ impl Jobs {
             submission.framework = job.framework;
             submission.spec.tasks.clear();
         }
-        time_limit::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
+        limits::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
         let known = submission.framework.and_then(|id| self.engine.of_framework(id));
         if is_retry
             && !submission.options.again.is_empty()
             && let Some(number) = known.map(Job::number)
         {
-            self.apply_time_limit(core, number)?;
+            self.apply_limits(core, number)?;
         }
         let moment = core.moment();
         let subscriber = core.subscriber(client.session, Some(client));
@@ -471,19 +471,19 @@ impl Jobs {
                 // A job stays its owner's when an operator changes it.
                 let summary =
                     Summary { role: changed.summary.role.clone(), ..job.summary().clone() };
-                time_limit::apply(core.machine.state(), &summary, &mut changed.spec.tasks)?;
+                limits::apply(core.machine.state(), &summary, &mut changed.spec.tasks)?;
             }
-            _ => self.apply_time_limit(core, which.0)?,
+            _ => self.apply_limits(core, which.0)?,
         }
         let (moment, session) = (core.moment(), self.engine.session());
         Ok(self.engine.retry(moment, which, changed.as_ref(), core.subscriber(session, None))?)
     }
 
     /// For a job that starts again as it is. The limit may be newer than the job.
-    fn apply_time_limit(&mut self, core: &Core<'_>, number: u64) -> Result<(), Refusal> {
+    fn apply_limits(&mut self, core: &Core<'_>, number: u64) -> Result<(), Refusal> {
         let job = self.engine.restartable(number)?;
         let mut tasks = job.spec().tasks.clone();
-        if time_limit::apply(core.machine.state(), job.summary(), &mut tasks)? {
+        if limits::apply(core.machine.state(), job.summary(), &mut tasks)? {
             self.engine.amend(core.now, number, tasks)?;
         }
         Ok(())

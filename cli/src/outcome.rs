@@ -113,9 +113,13 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
             hint: Some("ask for more with --disk".into()),
             ..said(status.message.clone())
         },
-        (_, Reason::MaxCompletionTime, _) => {
-            said("killed: it ran for longer than its --max-time".into())
-        }
+        (_, Reason::MaxCompletionTime, _) => RunOutcome {
+            hint: Some(
+                "without --max-time, an operator's limit applies: `headroom limit list` shows it"
+                    .into(),
+            ),
+            ..said("killed: it ran for longer than its --max-time".into())
+        },
         (_, Reason::LaunchFailed, _) if code != exit::RUN_FAILED || status.exit_code.is_some() => {
             RunOutcome { hint: shell_hint(&status.message), ..said(status.message.clone()) }
         }

@@ -119,7 +119,7 @@ impl ControlPlane {
             is_job: true,
             person: user.clone(),
             queue_priority: Some(0),
-            terms: TaskTerms { time_limit, runs_once: false, is_gang },
+            terms: TaskTerms { time_limit, is_gang, ..TaskTerms::default() },
             ..FrameworkInfo::default()
         };
         let subscribe =

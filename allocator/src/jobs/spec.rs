@@ -478,8 +478,10 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
     let is_batch = info.queue_priority.is_some() && spec.tasks.iter().all(|one| !one.always);
     let priority = summary.priority.saturating_mul(2).saturating_add(is_attended.into());
     let time_limits: Option<Vec<_>> = spec.tasks.iter().map(time_limit).collect();
+    let leads_ms = spec.tasks.iter().filter_map(|one| Some(template(one).warning?.lead_ms));
     let terms = TaskTerms {
         time_limit: time_limits.and_then(|all| all.into_iter().max()),
+        signal_lead: Duration::from_millis(leads_ms.max().unwrap_or(0)),
         runs_once: spec.tasks.iter().any(|one| one.no_requeue),
         is_gang: spec.gang.is_some(),
     };

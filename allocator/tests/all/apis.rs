@@ -31,15 +31,18 @@ const GUEST: &str = "Basic Z3Vlc3Q6d2Vhaw==";
 /// In the names of what the caller may not see.
 const HIDDEN: &str = "hidden";
 /// Calls that answer everybody. They leave out what the caller may not see.
-const OPEN: [&str; 10] = [
+const OPEN: [&str; 13] = [
     "Events/ListEvents",
     "Jobs/ListJobNodes",
     "Jobs/ListJobs",
     "Jobs/ListNodeResults",
+    "Limits/ListLimits",
     "Operator/GetCluster",
     "Operator/GetDefaultUser",
     "Operator/GetEnded",
     "Operator/GetLendingReport",
+    "Operator/GetQueue",
+    "Operator/GetUsageReport",
     "Operator/ReadLogs",
     "Access/GetAuthority",
 ];
@@ -233,7 +236,10 @@ async fn no_grpc_call_serves_who_has_no_right() {
             Err(status) if ["Operator/FindTask", "Operator/Why"].contains(&method.as_str()) => {
                 status.code() == Code::NotFound
             }
-            Err(status) if method.starts_with("Jobs/") && method != "Jobs/SubmitJob" => {
+            Err(status)
+                if method.starts_with("Jobs/")
+                    && !["Jobs/SubmitJob", "Jobs/CancelJobs"].contains(&method.as_str()) =>
+            {
                 status.code() == Code::NotFound
             }
             Err(status) => status.code() == Code::PermissionDenied,

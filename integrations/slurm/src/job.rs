@@ -345,6 +345,9 @@ impl Row {
             State::Pending if summary.max_running > 0 && running >= summary.max_running => {
                 "JobArrayTaskLimit"
             }
+            State::Pending if self.position.as_ref().is_some_and(|it| it.is_at_limit) => {
+                "AssociationResourceLimit"
+            }
             State::Pending if self.position.as_ref().is_some_and(|it| !it.is_next) => "Priority",
             State::Pending if record.state() == JobState::Scheduled => "BeginTime",
             State::Pending => "Resources",

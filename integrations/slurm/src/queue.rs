@@ -14,6 +14,7 @@ pub(crate) struct Position {
     pub(crate) rank: u32,
     /// No other job is served before it.
     pub(crate) is_next: bool,
+    pub(crate) is_at_limit: bool,
     pub(crate) estimated_start_ms: Option<u64>,
     /// With commas.
     pub(crate) expected_nodes: String,
@@ -53,7 +54,15 @@ pub(crate) async fn positions(
         queue.jobs.extend(ask(own).await?.jobs);
     }
     let order = queue.order.iter().map(|it| {
-        (it.number, Position { rank: it.position, is_next: it.is_first, ..Position::default() })
+        (
+            it.number,
+            Position {
+                rank: it.position,
+                is_next: it.is_first,
+                is_at_limit: it.is_at_limit,
+                ..Position::default()
+            },
+        )
     });
     let mut positions: BTreeMap<_, _> = order.collect();
     for job in queue.jobs.iter().filter(|job| job.state() != QueueState::Impossible) {

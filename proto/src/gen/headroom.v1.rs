@@ -2431,6 +2431,9 @@ pub struct QueuePosition {
     /// No job before it wants the same kind of resources, guaranteed or lent.
     #[prost(bool, tag = "3")]
     pub is_first: bool,
+    /// A limit of its user or role holds it back.
+    #[prost(bool, tag = "4")]
+    pub is_at_limit: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetUsageReportRequest {

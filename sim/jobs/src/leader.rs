@@ -95,7 +95,8 @@ impl Leader {
         let records = registry.iter().map(|(key, value)| Record::read(key, value));
         let records: Vec<_> = records.collect::<Result<_, _>>().map_err(Violation::refused)?;
         let fair_preemption = planted != Some(Planted::NoPreemption);
-        let settings = Settings { agent_timeout: AGENT_TIMEOUT, fair_preemption, ..Settings::default() };
+        let settings =
+            Settings { agent_timeout: AGENT_TIMEOUT, fair_preemption, ..Settings::default() };
         let mut machine = Machine::new(settings, epoch);
         machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
         let jobs = Jobs::restore(

@@ -3,7 +3,7 @@
 //! | what happens between a preemption and the start | what must follow |
 //! |---|---|
 //! | the victim ignores its signal | it is killed when its time is over, and nobody else is preempted in its place |
-//! | the leader dies | the next one finishes the work, and preempts no more than was needed |
+//! | the leader dies | the next one finishes the work, and preempts no more of the old tasks than was needed |
 //! | the waiting job is cancelled | its capacity goes back to the others |
 //! | the owner takes the reserved node back | the job starts on another one |
 //! | the first user's tasks may start only once | they are preempted all the same, and fail |
@@ -18,7 +18,10 @@ use headroom_allocator_core::{
 };
 use headroom_jobs::{engine::Selected, task::Outcome};
 use headroom_proto::v1::{FrameworkInfo, JobTask};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 const NODES: usize = 4;
 /// Of 8 CPUs, a node lends 7.6.
@@ -50,6 +53,8 @@ struct Run {
     users: BTreeMap<FrameworkId, &'static str>,
     wide_job: Option<u64>,
     preempted: BTreeMap<TaskHandle, Duration>,
+    /// The first user's tasks when the others arrive.
+    old_tasks: BTreeSet<TaskHandle>,
     /// The node that its owner uses, and until when.
     owner: Option<(usize, Duration)>,
     has_struck: bool,
@@ -79,19 +84,35 @@ impl Scenario {
         let mut run = Run::default();
         let tasks = if self.is_roomy { 2 } else { 12 };
         for role in ["one", "two", "three"] {
-            let array = descriptions::array(tasks, if self.ignores_signal { STUBBORN } else { "work" });
-            run.submit(&mut world, ("ann", role), 1, JobTask { no_requeue: self.no_requeue, ..array })?;
+            let array =
+                descriptions::array(tasks, if self.ignores_signal { STUBBORN } else { "work" });
+            run.submit(
+                &mut world,
+                ("ann", role),
+                1,
+                JobTask { no_requeue: self.no_requeue, ..array },
+            )?;
         }
         while world.now < END {
             world.advance()?;
-            let last = world.agents.iter().find_map(|agent| agent.tasks.keys().next_back().copied());
-            if let Some(task) = last.filter(|_| self.planted == Some(Planted::Restless) && world.now == SETTLED) {
+            let last =
+                world.agents.iter().find_map(|agent| agent.tasks.keys().next_back().copied());
+            if let Some(task) =
+                last.filter(|_| self.planted == Some(Planted::Restless) && world.now == SETTLED)
+            {
                 world.leader.decide(Command::Move(task)).map_err(Violation::refused)?;
             }
             if world.now == ARRIVAL {
+                run.old_tasks =
+                    world.agents.iter().flat_map(|agent| agent.tasks.keys().copied()).collect();
                 run.submit(&mut world, ("bob", "*"), 1, descriptions::array(tasks * 2, "work"))?;
                 run.submit(&mut world, ("cy", "*"), 1, descriptions::array(tasks * 2, "work"))?;
-                run.wide_job = Some(run.submit(&mut world, ("dan", "*"), WIDE_CPUS, descriptions::task("wide", "work"))?);
+                run.wide_job = Some(run.submit(
+                    &mut world,
+                    ("dan", "*"),
+                    WIDE_CPUS,
+                    descriptions::task("wide", "work"),
+                )?);
             }
             if let Some(node) = self.check_preemptions(&world, &mut run)? {
                 self.strike(&mut world, &mut run, node);
@@ -103,7 +124,11 @@ impl Scenario {
     }
 
     /// Returns the agent of a new victim, if there is one.
-    fn check_preemptions(&self, world: &World, run: &mut Run) -> Result<Option<AgentId>, Violation> {
+    fn check_preemptions(
+        &self,
+        world: &World,
+        run: &mut Run,
+    ) -> Result<Option<AgentId>, Violation> {
         let mut node = None;
         for (agent, order) in &world.leader.orders {
             let AgentOrder::Kill { task, reason: Reason::Preempted, .. } = order else { continue };
@@ -130,7 +155,8 @@ impl Scenario {
         }
         if let Some(number) = run.wide_job.take_if(|_| self.cancels) {
             let selected = Selected { number, task_id: None };
-            let cancelled = world.leader.change(|jobs, core| jobs.cancel(core, &selected, ("dan", None, None)));
+            let cancelled =
+                world.leader.change(|jobs, core| jobs.cancel(core, &selected, ("dan", None, None)));
             run.wide_job = cancelled.is_err().then_some(number);
         }
         if self.kills_leader {
@@ -144,7 +170,8 @@ impl Scenario {
     }
 
     fn go_on(&self, world: &mut World, run: &mut Run) {
-        if self.kills_leader && world.now > ARRIVAL && world.now < CALM && world.seed.per_mille(10) {
+        if self.kills_leader && world.now > ARRIVAL && world.now < CALM && world.seed.per_mille(10)
+        {
             world.doom_leader();
         }
         if let Some((node, _)) = run.owner {
@@ -158,8 +185,11 @@ impl Scenario {
 
     fn check_end(&self, world: &World, run: &Run) -> Result<(), Violation> {
         let mut cpus = BTreeMap::new();
-        for task in world.agents.iter().flat_map(|agent| agent.tasks.values()).filter(|it| it.serves()) {
-            *cpus.entry(run.users[&task.held.framework]).or_insert(0) += task.held.request.amounts.cpus_milli() / 1_000;
+        for task in
+            world.agents.iter().flat_map(|agent| agent.tasks.values()).filter(|it| it.serves())
+        {
+            *cpus.entry(run.users[&task.held.framework]).or_insert(0) +=
+                task.held.request.amounts.cpus_milli() / 1_000;
         }
         let slots = NODES as u64 * SLOTS_A_NODE;
         let persons = 3 + u64::from(run.wide_job.is_some());
@@ -182,8 +212,15 @@ impl Scenario {
         }
         // Each other user needs at most its share of the first one's tasks, and the wide job no more than its size.
         let needed = 2 * (slots / 3 + 1) + WIDE_CPUS;
-        match run.preempted.iter().nth(needed as usize).filter(|_| !self.owner_returns) {
-            Some((task, at)) => Err(Violation::NeedlessPreemption { task: task.to_string(), at: *at }),
+        // A new leader gives free capacity away before all agents are back and it knows the shares.
+        let mut counted = run
+            .preempted
+            .iter()
+            .filter(|(task, _)| !self.kills_leader || run.old_tasks.contains(task));
+        match counted.nth(needed as usize).filter(|_| !self.owner_returns) {
+            Some((task, at)) => {
+                Err(Violation::NeedlessPreemption { task: task.to_string(), at: *at })
+            }
             None => Ok(()),
         }
     }

@@ -64,7 +64,7 @@ pub(crate) fn answer(
         total_jobs: count(listed.len()),
         total_waiting_tasks: listed.iter().map(|entry| entry.backlog.tasks as u64).sum(),
         length: count(all.partition_point(|entry| entry.position.is_some())),
-        order: if request.with_order { order(&all, &listed) } else { Vec::new() },
+        order: if request.with_order { order(state, &all, &listed) } else { Vec::new() },
         is_restricted,
     }
 }
@@ -178,7 +178,7 @@ fn blockers(all: Vec<Blocker>, viewer: &Viewer) -> Vec<v1::Blocker> {
     hidden.into_iter().chain(seen).take(MAX_NAMES).map(blocker_out).collect()
 }
 
-fn order(all: &[Entry<'_>], listed: &[&Entry<'_>]) -> Vec<v1::QueuePosition> {
+fn order(state: &State, all: &[Entry<'_>], listed: &[&Entry<'_>]) -> Vec<v1::QueuePosition> {
     let first_lent = all.iter().find(|it| it.framework.info.accepts_revocable);
     let first_guaranteed = all.iter().find(|it| !it.framework.info.only_revocable);
     let firsts = [first_lent, first_guaranteed].map(|entry| entry?.position);
@@ -186,6 +186,7 @@ fn order(all: &[Entry<'_>], listed: &[&Entry<'_>]) -> Vec<v1::QueuePosition> {
         Some(v1::QueuePosition {
             number: entry.job?.number(),
             position: entry.position?,
+            is_at_limit: state.is_at_limit(entry.framework),
             is_first: firsts.contains(&entry.position),
         })
     };

@@ -281,8 +281,8 @@ impl Workload {
             }),
             terms: TaskTerms {
                 time_limit: user.is_multiple_of(2).then_some(Duration::from_secs(3_600)),
-                runs_once: false,
                 is_gang: kind == Kind::Gang,
+                ..TaskTerms::default()
             },
             ..FrameworkInfo::default()
         };

@@ -17,8 +17,6 @@ use std::time::Duration;
 
 /// Each step checks the run time of the tasks on this many agents, round-robin.
 const AGENTS_TIMED_PER_STEP: usize = 64;
-/// A job's agent enforces the limit itself, and counts from the start of the process. That gives it the time to.
-const OWN_LIMIT_SLACK: Duration = Duration::from_secs(600);
 const MAX_USER_BYTES: usize = 255;
 
 impl Machine {
@@ -97,18 +95,8 @@ impl Machine {
     }
 
     fn is_overtime(&self, now: Time, task: &Task) -> bool {
-        if task.state != TaskState::Running || matches!(task.kind, Kind::In(_)) {
-            return false;
-        }
-        let account = self.state.accounts.get(task.account);
-        let Some((most, scope)) = self.state.max_time_in(&account.person, account.role) else {
-            return false;
-        };
-        let own =
-            self.state.frameworks.get(&task.framework).and_then(|it| it.info.terms.time_limit);
-        let slack =
-            if own.is_some_and(|own| own <= most) { OWN_LIMIT_SLACK } else { Duration::ZERO };
-        let counted_since = task.since.max(self.state.limits.time_set_at(&scope));
-        now.since(counted_since) >= most.saturating_add(slack)
+        task.state == TaskState::Running
+            && !matches!(task.kind, Kind::In(_))
+            && self.state.deadline_of(task).is_some_and(|deadline| now >= deadline)
     }
 }

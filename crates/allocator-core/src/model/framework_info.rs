@@ -13,6 +13,8 @@ pub const MAX_FRAMEWORK_INFO_BYTES: usize = 64 << 10;
 pub struct TaskTerms {
     /// No task runs for longer.
     pub time_limit: Option<Duration>,
+    /// How long before its kill a task gets a signal.
+    pub signal_lead: Duration,
     /// A preempted task fails, and does not start again.
     pub runs_once: bool,
     /// When one task is preempted, all are stopped.

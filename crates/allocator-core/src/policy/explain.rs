@@ -391,7 +391,9 @@ impl State {
 
     /// Says so if a limit is below the amounts that a task or gang needs.
     fn exceeds_limit(&self, why: &mut Why, seat: &Seat, name: &str, amounts: Amounts) -> bool {
-        let Some((scope, limit)) = self.limit_below(seat, amounts) else { return false };
+        let person = &self.accounts.get(seat.account).person;
+        let role = &self.roles.get(seat.role).name;
+        let Some((scope, limit)) = self.limit_below(person, role, amounts) else { return false };
         let over = amounts.minus(limit);
         why.impossible = true;
         why.summary = format!(

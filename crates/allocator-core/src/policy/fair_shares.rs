@@ -1,7 +1,7 @@
 //! Each person's fair share of one kind of resource: guaranteed or lent.
 //!
 //! All there is of it is split down the tree of roles by their weights, and equally among the persons of a role.
-//! Only those count who hold some or wait for some. It does not depend on how much they ask for, so a
+//! Only those count who hold some, or wait for some that they could get. It does not depend on how much they ask for, so a
 //! preemption changes nobody's fair share, and cannot be undone by the next one.
 
 use crate::{
@@ -34,19 +34,14 @@ pub(crate) struct FairShares {
 }
 
 impl FairShares {
-    /// `waiting`: the accounts with demand for this kind.
-    pub(crate) fn of(
-        state: &State,
-        revocable: bool,
-        waiting: impl IntoIterator<Item = AccountSlot>,
-    ) -> Self {
+    /// `waits`: whether an account that holds none of this kind waits for some.
+    pub(crate) fn of(state: &State, revocable: bool, waits: impl Fn(AccountSlot) -> bool) -> Self {
         let mut counts = vec![false; state.accounts.slots()];
-        waiting.into_iter().for_each(|slot| counts[slot.at()] = true);
         let of_kind = |it: &Account| if revocable { it.lent } else { it.held.minus(it.lent) };
         let mut pool = state.agents.columns(revocable).total();
         let mut persons = vec![0_u32; state.roles.slots()];
         for (slot, account) in state.accounts.active() {
-            counts[slot.at()] |= !of_kind(account).is_zero();
+            counts[slot.at()] = !of_kind(account).is_zero() || waits(slot);
             persons[account.role.at()] += u32::from(counts[slot.at()]);
             pool = pool.plus(of_kind(account));
         }

@@ -1,7 +1,7 @@
 //! What the [limits](crate::model::limits) of a user and of their roles leave, and a person's part of shared bounds.
 
 use crate::{
-    amounts::resources::Amounts,
+    amounts::{ids::FrameworkId, resources::Amounts, time::Time},
     model::{
         accounts::Account,
         frameworks::MAX_FRAMEWORKS,
@@ -10,8 +10,9 @@ use crate::{
         reply::Refusal,
         roles::{MAX_ROLES, Role},
         seat::{MAX_SEATS, Seat},
-        slot::RoleSlot,
+        slot::{AccountSlot, RoleSlot},
         state::State,
+        tasks::Task,
     },
 };
 use std::time::Duration;
@@ -88,16 +89,17 @@ impl State {
         self.limits_on(&account.person, account.role).any(|(_, it)| it.resources != UNLIMITED)
     }
 
-    /// A limit that `request` exceeds even if nothing else runs.
-    pub(crate) fn limit_below(
+    /// A limit that a person's `request` in a role exceeds even if nothing else runs.
+    #[must_use]
+    pub fn limit_below(
         &self,
-        seat: &Seat,
+        person: &str,
+        role: &str,
         request: Amounts,
     ) -> Option<(LimitScope, Amounts)> {
-        let account = self.accounts.get(seat.account);
-        let mut limits = self.limits_on(&account.person, account.role);
+        let mut limits = self.limits_on(person, self.roles.share_of_name(role));
         let (limited, limit) = limits.find(|(_, limit)| !request.fits_in(limit.resources))?;
-        Some((self.scope_of(limited, &account.person), limit.resources))
+        Some((self.scope_of(limited, person), limit.resources))
     }
 
     /// What counts for a limit now: resources, and live jobs and frameworks. Of [`LimitScope::EachUser`], the most that
@@ -123,11 +125,7 @@ impl State {
         self.max_time_in(person, self.roles.share_of_name(role))
     }
 
-    pub(crate) fn max_time_in(
-        &self,
-        person: &str,
-        role: RoleSlot,
-    ) -> Option<(Duration, LimitScope)> {
+    fn max_time_in(&self, person: &str, role: RoleSlot) -> Option<(Duration, LimitScope)> {
         if !self.limits.has_max_time() {
             return None;
         }
@@ -138,11 +136,29 @@ impl State {
         Some((time, if is_own { scope } else { LimitScope::EachUser }))
     }
 
+    /// The limit on run time that the core enforces for a framework. Batch jobs have none here: they get theirs when they
+    /// are accepted, and keep it.
+    fn enforced_max_time(
+        &self,
+        framework: FrameworkId,
+        account: AccountSlot,
+    ) -> Option<(Duration, LimitScope)> {
+        let account = self.accounts.get(account);
+        let most = self.max_time_in(&account.person, account.role)?;
+        let info = &self.frameworks.get(&framework)?.info;
+        (!info.is_job || info.queue_priority.is_none()).then_some(most)
+    }
+
     /// The longest that a task of a seat runs, by its own limit or an operator's.
     pub(crate) fn time_limit(&self, seat: &Seat) -> Option<Duration> {
-        let account = self.accounts.get(seat.account);
-        let most = self.max_time_in(&account.person, account.role).map(|(time, _)| time);
+        let most = self.enforced_max_time(seat.framework, seat.account).map(|(time, _)| time);
         seat.terms.time_limit.into_iter().chain(most).min()
+    }
+
+    /// When the core kills a task for an operator's limit.
+    pub(crate) fn deadline_of(&self, task: &Task) -> Option<Time> {
+        let (most, scope) = self.enforced_max_time(task.framework, task.account)?;
+        Some(task.since.max(self.limits.time_set_at(&scope)) + most)
     }
 
     /// Refuses a person's seats in these further roles if they exceed a limit, or the person's part of a shared bound.

@@ -3,6 +3,7 @@
 use crate::{
     amounts::{ids::FrameworkId, resources::Amounts, scale::Scale, time::Time},
     model::{
+        frameworks::Framework,
         seat::{Seat, SeatSlot},
         slot::AccountSlot,
         state::State,
@@ -78,6 +79,14 @@ pub struct Outlook {
     pub in_the_way: Vec<Blocker>,
 }
 
+/// One kind of resource.
+struct Pool {
+    nodes: Vec<Node>,
+    shares: FairShares,
+    /// The seats that wait for nothing but capacity on these nodes.
+    possible: BTreeMap<SeatSlot, AccountSlot>,
+}
+
 impl State {
     fn waiting_seats(&self) -> impl Iterator<Item = (SeatSlot, &Seat)> {
         let seats = self.seats.slots().filter_map(|slot| Some((slot, self.seats.at(slot)?)));
@@ -86,18 +95,39 @@ impl State {
         })
     }
 
-    /// Those of guaranteed resources, and of lent ones.
-    fn fair_shares(&self) -> [FairShares; 2] {
+    /// Of guaranteed resources, and of lent ones.
+    fn pools(&self) -> [Pool; 2] {
         [false, true].map(|revocable| {
-            let waiting = self.waiting_seats().filter(|(_, seat)| self.takes(seat, revocable));
-            FairShares::of(self, revocable, waiting.map(|(_, seat)| seat.account))
+            let nodes = schedule::nodes_from(self, revocable, &mut 0, ESTIMATED_AGENTS);
+            let possible: BTreeMap<_, _> = self
+                .waiting_seats()
+                .filter(|(slot, _)| schedule::could_start(self, *slot, revocable, &nodes))
+                .map(|(slot, seat)| (slot, seat.account))
+                .collect();
+            let waiting: BTreeSet<_> = possible.values().collect();
+            let shares = FairShares::of(self, revocable, |account| waiting.contains(&account));
+            Pool { nodes, shares, possible }
+        })
+    }
+
+    /// Whether an operator's limit keeps a framework's next task from starting.
+    #[must_use]
+    pub fn is_at_limit(&self, framework: &Framework) -> bool {
+        self.seats.of(framework).any(|seat| {
+            let Some(wants) = seat.wanted.as_ref().filter(|_| !self.limits.is_empty()) else {
+                return false;
+            };
+            let tasks = wants.gang.as_ref().map_or(1, |gang| gang.at_least);
+            self.within_limits(self.accounts.get(seat.account), wants.least().times(tasks))
+                .1
+                .is_some()
         })
     }
 
     /// All who hold something or have a live job, by role and name.
     #[must_use]
     pub fn user_shares(&self) -> Vec<UserShare> {
-        let [guaranteed, lent] = self.fair_shares();
+        let [guaranteed, lent] = self.pools().map(|pool| pool.shares);
         let lends = self.agents.iter().any(|agent| !agent.lendable.is_zero());
         let users = self.accounts.active().map(|(slot, account)| {
             let borrows = !account.lent.is_zero() || lends && lent.fair(slot) > 0.0;
@@ -118,33 +148,33 @@ impl State {
     }
 
     /// The frameworks that wait for tasks which they have named, in the order in which they are served if no task exits.
-    /// A job that does not fit may be passed by later ones.
+    /// A job that does not fit may be passed by later ones. Those that capacity would not help come last.
     #[must_use]
     pub fn queue(&self) -> Vec<FrameworkId> {
         let mut listed = BTreeSet::new();
-        let frameworks = self.seats_in_order().into_iter().filter_map(|it| self.seats.at(it));
+        let frameworks =
+            self.seats_in_order(&self.pools()).into_iter().filter_map(|it| self.seats.at(it));
         frameworks.map(|seat| seat.framework).filter(|id| listed.insert(*id)).collect()
     }
 
-    fn seats_in_order(&self) -> Vec<SeatSlot> {
+    fn seats_in_order(&self, pools: &[Pool; 2]) -> Vec<SeatSlot> {
         let mut seats: Vec<_> =
             self.waiting_seats().filter(|(_, seat)| seat.wanted.is_some()).collect();
         seats.sort_by_key(|(_, seat)| (seat.queue_priority.map(Reverse), seat.framework));
-        let shares = self.fair_shares();
         let scale = Scale::of(self.agents.total());
         let mut held = BTreeMap::<AccountSlot, Amounts>::new();
         let places = seats.into_iter().enumerate().map(|(in_account, (slot, seat))| {
             let account = self.accounts.get(seat.account);
             let held = held.entry(seat.account).or_insert(account.held);
-            let fair = shares[usize::from(self.takes(seat, true))].fair(seat.account);
+            let pool = pools.iter().rfind(|pool| pool.possible.contains_key(&slot));
+            let part = pool
+                .map_or(f64::INFINITY, |pool| scale.part(*held) / pool.shares.fair(seat.account));
             let has_reservation = self.backfill.of_seat(slot).next().is_some();
             // The bits of numbers that are not negative are in their order.
-            let place = (
-                !has_reservation,
-                (scale.part(*held) / fair).to_bits(),
-                account.past_use.to_bits(),
-            );
-            if let Some(wants) = &seat.wanted {
+            let place = (!has_reservation, part.to_bits(), account.past_use.to_bits());
+            if let Some(wants) = &seat.wanted
+                && pool.is_some()
+            {
                 *held = held.plus(wants.least().times(wants.waiting().len()));
             }
             (place, in_account, slot)
@@ -157,16 +187,21 @@ impl State {
     /// One for each framework. `None`: it does not wait, a limit holds it back, or no node could run it now.
     #[must_use]
     pub fn outlooks(&self, now: Time, frameworks: &[FrameworkId]) -> Vec<Option<Outlook>> {
-        let mut shares = self.fair_shares().into_iter();
-        let mut forecasts = [false, true].map(|revocable| {
-            let nodes = schedule::nodes_from(self, revocable, &mut 0, ESTIMATED_AGENTS);
-            let planner = Planner::new(self, nodes.clone(), shares.next()?, revocable);
-            Some(Forecast { planner, not_before: vec![Some(Time::ZERO); nodes.len()], nodes })
+        let pools = self.pools();
+        let order = self.seats_in_order(&pools);
+        let [guaranteed, lent] = pools;
+        let mut forecasts = [(guaranteed, false), (lent, true)].map(|(pool, revocable)| {
+            let mut planner = Planner::new(self, pool.nodes, pool.shares, revocable);
+            if revocable {
+                schedule::keep_preempted(&mut planner);
+            }
+            let nodes = planner.nodes.clone();
+            Forecast { planner, not_before: vec![Some(Time::ZERO); nodes.len()], nodes }
         });
         let mut found: BTreeMap<_, _> = frameworks.iter().map(|id| (*id, None)).collect();
         let mut left = found.len();
         let mut has_array = BTreeSet::new();
-        for (position, slot) in self.seats_in_order().into_iter().enumerate() {
+        for (position, slot) in order.into_iter().enumerate() {
             let Some(seat) = self.seats.at(slot).filter(|_| left > 0) else { break };
             let asked = found.get_mut(&seat.framework).filter(|it| it.is_none());
             if asked.is_none() && position >= MAX_ESTIMATED {
@@ -180,7 +215,7 @@ impl State {
                     if demand.repeats > 1 {
                         has_array.insert(seat.account);
                     }
-                    forecast.as_mut()?.next(now, &demand, is_known)
+                    forecast.next(now, &demand, is_known)
                 },
             );
             let best = outlooks
@@ -214,7 +249,7 @@ impl Forecast<'_> {
             let nodes = self.nodes.iter().filter(|node| reserved.contains_key(&node.agent));
             let killed = nodes.flat_map(|node| &node.occupants).filter(|it| it.end == End::Now);
             return Some(Outlook {
-                start_in: Some(Duration::ZERO),
+                start_in: Some(stop_time(killed.clone())),
                 plan: Plan::Preempts,
                 nodes: hostnames(state, reserved.keys().copied()),
                 in_the_way: blockers(state, killed),
@@ -223,16 +258,26 @@ impl Forecast<'_> {
         let may = |at: usize| reserved.is_empty() || reserved.contains_key(&self.nodes[at].agent);
         let wait = wait::earliest(state, &self.nodes, demand, Guesses::All, may)?;
         let awaited = wait.slots.iter().flat_map(|it| &self.nodes[it.node].occupants[..it.awaited]);
+        let stopping = stop_time(awaited.clone().filter(|it| it.end == End::Now));
         let mut outlook = Outlook {
             start_in: None,
             plan: if reserved.is_empty() { Plan::Waits } else { Plan::Reserved },
             nodes: hostnames(state, wait.slots.iter().map(|it| self.nodes[it.node].agent)),
             in_the_way: blockers(state, awaited),
         };
+        let earlier_victims = self.planner.victims.len();
         if is_known && let Some(left) = self.until_preemption(now, demand) {
-            outlook.start_in = Some(left);
+            let victims = &self.planner.victims[earlier_victims..];
+            let is_victim = |it: &&Occupant| it.task.is_some_and(|task| victims.contains(&task));
+            let nodes =
+                self.nodes.iter().filter(|node| node.occupants.iter().any(|it| is_victim(&it)));
+            outlook.nodes = hostnames(state, nodes.clone().map(|node| node.agent));
+            let preempted = nodes.flat_map(|node| &node.occupants).filter(is_victim);
+            outlook.start_in = Some(left + stop_time(preempted.clone()));
+            outlook.in_the_way = blockers(state, preempted);
         } else if is_known {
-            outlook.start_in = self.start(demand, &wait).map(|start| start.since(now));
+            outlook.start_in =
+                self.start(demand, &wait).map(|start| start.since(now).max(stopping));
         }
         Some(outlook)
     }
@@ -240,8 +285,7 @@ impl Forecast<'_> {
     /// For how much longer a demand has to wait before tasks are preempted for it, if they will be.
     fn until_preemption(&mut self, now: Time, demand: &Demand<'_>) -> Option<Duration> {
         let left = (demand.seat.waiting_since? + MIN_WAIT).since(now);
-        let may =
-            demand.revocable && self.planner.state.settings.fair_preemption && !left.is_zero();
+        let may = demand.revocable && schedule::may_preempt(self.planner.state) && !left.is_zero();
         let claim = self
             .planner
             .fair_claim(demand)
@@ -272,6 +316,10 @@ impl Forecast<'_> {
     }
 }
 
+fn stop_time<'a>(occupants: impl Iterator<Item = &'a Occupant>) -> Duration {
+    occupants.map(|it| it.stop_time).max().unwrap_or_default()
+}
+
 fn hostnames(state: &State, agents: impl Iterator<Item = usize>) -> Vec<String> {
     agents.filter_map(|slot| Some(state.agents.at(slot)?.node.hostname.clone())).collect()
 }
@@ -282,7 +330,7 @@ fn blockers<'a>(state: &State, occupants: impl Iterator<Item = &'a Occupant>) ->
         let user = &state.accounts.get(occupant.account).person;
         let none = || Blocker { user: Arc::clone(user), tasks: 0, held: Amounts::ZERO };
         let blocker = by_user.entry(user).or_insert_with(none);
-        blocker.tasks += 1;
+        blocker.tasks += occupant.tasks;
         blocker.held = blocker.held.plus(occupant.amounts);
     }
     let mut all: Vec<_> = by_user.into_values().collect();

@@ -6,7 +6,7 @@
 //! | what happens after a preemption | what the next plan does |
 //! |---|---|
 //! | the victim ignores its signal | waits for its kill; after some minutes, it looks for another one |
-//! | the leader dies | counts the tasks that are being killed as free capacity |
+//! | the leader dies | waits for the agents, and counts the tasks that are being killed as free capacity |
 //! | the waiting job is cancelled | reserves nothing, so the victim may start again |
 //! | the owner takes the node back | looks for capacity elsewhere |
 
@@ -36,13 +36,15 @@ use wait::{Guesses, Wait};
 pub const MIN_WAIT: Duration = Duration::from_secs(20);
 /// After this time, the oldest request gets a reservation however far away its start is, if that is known.
 pub(crate) const OVERDUE: Duration = Duration::from_secs(12 * 3_600);
-/// After this time, a request may preempt the lent tasks that have overtaken it. That needs no time limits.
+/// After this time, a request may preempt the lent tasks without time limits that have overtaken it.
 const STARVED: Duration = Duration::from_secs(42 * 3_600);
 /// They may then lose this part of the work that it could have done since.
 const LOSS_FOR_STARVED: f64 = 0.02;
 
 /// A task without a time limit that is older than a request is waited for only while it is as young as this.
 const YOUNG: Duration = Duration::from_secs(120);
+/// A task is expected to exit long before its time limit only while it is as young as this.
+const SHORT: Duration = Duration::from_secs(600);
 
 /// A plan looks at so many agents or tasks, and the next one at those after them.
 const MAX_AGENTS: usize = 128;
@@ -87,15 +89,29 @@ pub(crate) fn plan(state: &State, order: &Order, revocable: bool, cursor: &mut C
     let gangs = waiting.iter().filter_map(|(_, slot)| state.gang_of(*slot));
     let most_ranks = gangs.map(|gang| gang.at_least).max().unwrap_or(0);
     let nodes = nodes_from(state, revocable, &mut cursor.agent, 2 * most_ranks);
-    let shares = FairShares::of(state, revocable, accounts);
+    let waits = |account| {
+        let mut seats = order.seats_of(account).take(MAX_SEATS_EXAMINED);
+        seats.any(|slot| could_start(state, slot, revocable, &nodes))
+    };
+    let shares = FairShares::of(state, revocable, waits);
     let mut planner = Planner::new(state, nodes, shares, revocable);
     let waiting: Vec<_> = waiting.into_iter().map(|(account, _)| account).collect();
-    if revocable && state.settings.fair_preemption {
+    if revocable && may_preempt(state) {
         keep_preempted(&mut planner);
         preempt_for_fairness(&mut planner, order, &waiting, &mut cursor.account);
     }
     reserve(&mut planner, order, &waiting, revocable);
     Plan { reservations: planner.reservations().collect(), victims: planner.victims }
+}
+
+/// Whether a seat waits for nothing but capacity on these nodes. Otherwise it must not reduce the others' fair shares.
+pub(crate) fn could_start(state: &State, slot: SeatSlot, revocable: bool, nodes: &[Node]) -> bool {
+    Demand::next_of(state, slot, revocable).is_some_and(|it| it.is_possible(state, nodes))
+}
+
+/// Until all agents are back after a restart, a user may seem to be above their share who is not.
+pub(crate) const fn may_preempt(state: &State) -> bool {
+    state.settings.fair_preemption && !state.roles.await_tasks
 }
 
 /// The agents with reservations, and further ones from the slot `next` on, which is moved past them.
@@ -118,7 +134,7 @@ pub(crate) fn nodes_from(
     slots.iter().filter_map(|slot| Node::of(state, slot, revocable)).collect()
 }
 
-fn keep_preempted(planner: &mut Planner<'_>) {
+pub(crate) fn keep_preempted(planner: &mut Planner<'_>) {
     let state = planner.state;
     let mut by_seat = BTreeMap::<SeatSlot, Vec<_>>::new();
     for (agent, reservation) in state.backfill.iter().filter(|(_, it)| it.is_imminent) {
@@ -138,7 +154,7 @@ fn claimant(state: &State, slot: SeatSlot) -> Option<Demand<'_>> {
     (has_waited && seat.answers.ignored == 0).then(|| Demand::of(state, slot, true))?
 }
 
-/// Gives those below their fair share one task after the other, in turns.
+/// Gives those who have less than others one task after the other, in turns.
 fn preempt_for_fairness(
     planner: &mut Planner<'_>,
     order: &Order,
@@ -213,7 +229,7 @@ fn reserve(planner: &mut Planner<'_>, order: &Order, accounts: &[AccountSlot], r
         if !had_one && (reserved >= MAX_RESERVED || planner.effort >= effort_limit) {
             continue;
         }
-        let may_evict = revocable && state.settings.fair_preemption;
+        let may_evict = revocable && may_preempt(state);
         if may_evict && waited >= STARVED && evict(planner, &demand, waited - STARVED) {
             continue;
         }
@@ -229,7 +245,7 @@ fn reserve(planner: &mut Planner<'_>, order: &Order, accounts: &[AccountSlot], r
     }
 }
 
-/// A start that counts on tasks without time limits, if a reservation for it is worth its cost.
+/// A start that counts on tasks to exit without or before a time limit, if a reservation for it is worth its cost.
 fn guessed_start(
     planner: &mut Planner<'_>,
     demand: &Demand<'_>,
@@ -237,9 +253,14 @@ fn guessed_start(
     had_one: bool,
 ) -> Option<Wait> {
     let now = planner.state.now;
-    let guesses = Guesses::StartedSince(demand.seat.waiting_since?.min(now.earlier_by(YOUNG)));
-    let mut on =
-        |stays| planner.earliest(demand, guesses, stays).filter(|it| it.is_worth_it(now, waited));
+    let since = demand.seat.waiting_since?.min(now.earlier_by(YOUNG));
+    let all_guesses =
+        [Guesses::StartedSince(since), Guesses::Short(since.max(now.earlier_by(SHORT)))];
+    let mut on = |stays| {
+        all_guesses.into_iter().find_map(|guesses| {
+            planner.earliest(demand, guesses, stays).filter(|it| it.is_worth_it(now, waited))
+        })
+    };
     // The tasks that have just started elsewhere always seem to be the next to exit.
     had_one.then(|| on(true)).flatten().or_else(|| on(false))
 }

@@ -609,6 +609,7 @@ impl World {
             queue_priority: (at % 9 < 4).then(|| (at / 99).into()),
             terms: TaskTerms {
                 time_limit: (at % 5 < 3).then(|| Duration::from_secs(u64::from(at % 7) * 20 + 1)),
+                signal_lead: Duration::from_secs((at % 4).into()),
                 runs_once: at.is_multiple_of(11),
                 is_gang: at.is_multiple_of(13),
             },

@@ -10,8 +10,9 @@ pub struct Backlog {
     pub tasks: usize,
     /// The sum of their requests.
     pub total: Amounts,
-    /// What the first of them requests, and how long it has waited.
+    /// What the first of them requests.
     pub next: Amounts,
+    /// For how long the job has had waiting tasks.
     pub waited: Duration,
 }
 
@@ -28,7 +29,10 @@ impl Job {
             let requests = self.backlog_positions().map(|position| self.request(position));
             requests.fold((0, Amounts::ZERO), |(tasks, sum), one| (tasks + 1, sum.plus(one)))
         };
-        Some(Backlog { tasks, total, next, waited: self.waited_at(now, first) })
+        // A preempted task is the first again, but those after it have waited for longer.
+        let fresh = self.backlog_positions().find(|position| self.tasks.is_fresh(*position));
+        let waited = self.waited_at(now, first).max(self.waited_at(now, fresh.unwrap_or(first)));
+        Some(Backlog { tasks, total, next, waited })
     }
 
     pub(crate) fn backlog_positions(&self) -> impl Iterator<Item = usize> {

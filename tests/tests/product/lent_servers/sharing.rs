@@ -37,7 +37,7 @@ fn a_victim_saves_its_work_for_a_user_below_their_share_and_uses_no_retry() {
     }
     assert_eq!(bob.out("headroom run -c 1 id -un"), "bob");
     assert_eq!(ann.out("headroom wait newer >&2; headroom logs newer"), "saved");
-    ann.out("headroom events --json | grep 'task.preempted.*fair share'");
+    ann.out("headroom inspect newer | grep 'fair share'");
     assert_eq!(ann.out("headroom logs --all-attempts older | grep -c ready"), "1");
 }
 
@@ -86,11 +86,15 @@ fn department_starts_large_jobs_beside_endless_small_ones() {
             "headroom gang --size 4 -c 8 true",
             "sbatch --wait -c 32 --wrap true",
         ];
-        let waiting = OTHERS.into_iter().zip(jobs).map(|(user, job)| cluster.login.shell(user).spawn(job));
+        let waiting =
+            OTHERS.into_iter().zip(jobs).map(|(user, job)| cluster.login.shell(user).spawn(job));
         for (job, started) in jobs.into_iter().zip(waiting.collect::<Vec<_>>()) {
             let done = started.done();
             assert_eq!(done.code, 0, "{job}: {}", done.err);
         }
-        println!("all four have finished after {:.0?}, with the settings {settings:?}", began.elapsed());
+        println!(
+            "all four have finished after {:.0?}, with the settings {settings:?}",
+            began.elapsed()
+        );
     }
 }

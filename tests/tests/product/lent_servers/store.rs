@@ -139,7 +139,7 @@ fn a_full_disk_costs_only_the_input_files_of_finished_jobs() {
     // Beside the 256 MiB that stay free, it has space for two of the files.
     cluster
         .operator()
-        .out("mkdir -p state/inputs; mount -t tmpfs -o size=266m,mode=700 small state/inputs");
+        .out("mkdir -p state/inputs; mount -t tmpfs -o size=267m,mode=700 small state/inputs");
     let submit = |flags: &str| {
         format!(
             "head -c 4M /dev/urandom > data; headroom run --queue --upload data {flags} test -s data"

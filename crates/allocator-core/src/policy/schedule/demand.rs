@@ -1,5 +1,6 @@
 //! What a waiting seat needs next, and where it may have that.
 
+use super::nodes::Node;
 use crate::{
     amounts::{resources::Amounts, time::Time},
     model::{
@@ -27,8 +28,15 @@ pub(crate) struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    /// `None`: the seat has not said what it waits for, or capacity would not help it.
+    /// As [`Self::next_of`], if a plan can make room for it. Plans know nothing of lent ports or parts of GPUs.
     pub(crate) fn of(state: &'a State, slot: SeatSlot, revocable: bool) -> Option<Self> {
+        let demand = Self::next_of(state, slot, revocable)?;
+        let is_plain = !demand.request.needs_ports() && demand.each.has_whole_gpus();
+        (!revocable || demand.gang.is_some() || is_plain).then_some(demand)
+    }
+
+    /// `None`: the seat has not said what it waits for, or a limit or quota holds it back.
+    pub(crate) fn next_of(state: &'a State, slot: SeatSlot, revocable: bool) -> Option<Self> {
         let seat =
             state.seats.at(slot).filter(|it| it.has_demand() && state.takes(it, revocable))?;
         let wants = seat.wanted.as_ref()?;
@@ -45,8 +53,6 @@ impl<'a> Demand<'a> {
             demand.each = ranks.fold(each, |most, (_, want)| most.max(want.request.amounts));
             demand.gang = Some(gang);
             demand.repeats = 1;
-        } else if revocable && (request.needs_ports() || !each.has_whole_gpus()) {
-            return None;
         }
         let is_in_quota =
             revocable || state.roles.room(seat.role, demand.total(), UNLIMITED).1.is_none();
@@ -62,6 +68,29 @@ impl<'a> Demand<'a> {
         let account = state.accounts.get(self.seat.account);
         state.limits.is_empty()
             || state.within_limits(account, self.total().plus(planned)).1.is_none()
+    }
+
+    /// Whether these nodes could run it if they were empty.
+    pub(crate) fn is_possible(&self, state: &State, nodes: &[Node]) -> bool {
+        let mut missing = self.tasks;
+        nodes.iter().any(|node| {
+            let fitting = self.each.times_in(self.capacity_of(state, node)).min(self.per_agent());
+            if fitting > 0 && self.group_of(state, node.agent).is_some() {
+                missing = missing.saturating_sub(fitting);
+            }
+            missing == 0
+        })
+    }
+
+    /// With what is reserved for its role.
+    pub(crate) fn capacity_of(&self, state: &State, node: &Node) -> Amounts {
+        if self.revocable || !state.agents.keeping().contains(node.agent) {
+            return node.capacity;
+        }
+        let role = &state.roles.get(self.seat.role).name;
+        let reserved =
+            state.agents.at(node.agent).map(|agent| agent.free_reserved(role).sum().amounts);
+        node.capacity.plus(reserved.unwrap_or_default())
     }
 
     pub(crate) fn per_agent(&self) -> usize {

@@ -59,6 +59,7 @@ pub(crate) enum Harm {
 pub(crate) struct Occupant {
     /// `None`: it is only planned.
     pub(crate) task: Option<TaskHandle>,
+    pub(crate) tasks: usize,
     pub(crate) framework: FrameworkId,
     pub(crate) account: AccountSlot,
     pub(crate) amounts: Amounts,
@@ -67,6 +68,8 @@ pub(crate) struct Occupant {
     pub(crate) is_gang: bool,
     pub(crate) started: Time,
     pub(crate) unsaved: Duration,
+    /// For how much longer its signal lets it run once it is preempted.
+    pub(crate) stop_time: Duration,
     pub(crate) end: End,
     pub(crate) harm: Harm,
 }
@@ -139,6 +142,7 @@ fn occupants(state: &State, agent: &Agent, revocable: bool) -> Vec<Occupant> {
         };
         match whole {
             Some(whole) => {
+                whole.tasks += new.tasks;
                 whole.amounts = whole.amounts.plus(new.amounts);
                 whole.in_all = whole.in_all.max(whole.amounts);
             }
@@ -157,14 +161,17 @@ fn occupant(state: &State, task: &Task) -> Occupant {
     let is_service = framework.is_some_and(|it| it.info.hands_over);
     let ran = task.run_time(now);
     let killed_at = task.kill.map_or(task.since, |kill| kill.at);
-    let end = match seat.and_then(|seat| state.time_limit(seat)) {
+    let own_limit = terms.time_limit.filter(|limit| ran < limit.saturating_add(MAX_EXIT_DELAY));
+    let own_deadline = own_limit.map(|limit| now + limit.saturating_sub(ran));
+    let operators = state.deadline_of(task).filter(|at| now.since(*at) < MAX_EXIT_DELAY);
+    let end = match own_deadline.into_iter().chain(operators).min() {
         _ if task.state == TaskState::Killing && now.since(killed_at) < MAX_EXIT_DELAY => End::Now,
-        Some(limit) if ran < limit.saturating_add(MAX_EXIT_DELAY) => {
-            End::By(now + limit.saturating_sub(ran))
-        }
+        Some(deadline) => End::By(deadline.max(now)),
         _ if is_service => End::Never,
         _ => End::Guessed(now + ran),
     };
+    let lead = terms.signal_lead.min(MAX_STOP_TIME / 2);
+    let stop_time = if end == End::Now { lead.saturating_sub(now.since(killed_at)) } else { lead };
     let harm = match (terms.runs_once, is_service) {
         (true, _) => Harm::Fails,
         (false, true) => Harm::Outage,
@@ -178,6 +185,7 @@ fn occupant(state: &State, task: &Task) -> Occupant {
     let is_gang = terms.is_gang;
     Occupant {
         task: Some(task.handle),
+        tasks: usize::from(!task.kind.is_executor()),
         framework: task.framework,
         account: task.account,
         amounts,
@@ -185,6 +193,7 @@ fn occupant(state: &State, task: &Task) -> Occupant {
         is_gang,
         started: now.earlier_by(ran),
         unsaved: task.unsaved(now),
+        stop_time,
         end,
         harm,
     }

@@ -88,14 +88,13 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The claim that its fair share gives a demand. `None`: its person has that share.
+    /// The claim that fairness gives a demand. `None`: it does not wait.
     pub(crate) fn fair_claim(&self, demand: &Demand<'_>) -> Option<Claim> {
         let account = demand.seat.account;
-        let lent = self.shares.of_kind(account);
+        let lent = self.shares.of_kind(account).plus(demand.total());
         let held = self.shares.held(account).plus(demand.total());
         let waited = self.state.now.since(demand.seat.waiting_since?);
-        let claim = Claim::Fairness { lent: lent.plus(demand.total()), held, waited };
-        self.shares.falls_short(account, lent).then_some(claim)
+        Some(Claim::Fairness { lent, held, waited })
     }
 
     /// Makes room for all tasks of a demand, or changes nothing. `most_work` bounds the work that is lost.
@@ -156,11 +155,13 @@ impl<'a> Planner<'a> {
         group: Option<&str>,
     ) -> bool {
         let node = &self.nodes[at];
-        // What has overtaken the oldest request must not keep it from a node either.
-        let is_reserved = matches!(claim, Claim::Fairness { .. })
-            && node
+        let is_reserved = match claim {
+            Claim::Fairness { .. } => node
                 .reserved
-                .is_some_and(|it| it.seat != demand.slot && it.is_delayed_by(demand.end));
+                .is_some_and(|it| it.seat != demand.slot && it.is_delayed_by(demand.end)),
+            // Only an older request keeps it from a node, and this plan has served those already.
+            Claim::Overtaken(_) => self.awaited.contains_key(&at),
+        };
         let ranks = || self.imminent.get(&(at, demand.slot)).map_or(0, |it| it.tasks);
         demand.each.fits_in(node.capacity)
             && !is_reserved
@@ -263,6 +264,7 @@ pub(crate) fn planned(demand: &Demand<'_>, tasks: usize, started: Time, end: End
     let amounts = demand.each.times(tasks);
     Occupant {
         task: None,
+        tasks,
         framework: demand.seat.framework,
         account: demand.seat.account,
         amounts,
@@ -270,6 +272,7 @@ pub(crate) fn planned(demand: &Demand<'_>, tasks: usize, started: Time, end: End
         is_gang: false,
         started,
         unsaved: Duration::ZERO,
+        stop_time: Duration::ZERO,
         end,
         harm: Harm::default(),
     }

@@ -12,10 +12,11 @@ use crate::{
 use smallvec::SmallVec;
 use std::time::Duration;
 
-/// A swap for a task of more CPUs than this loses at most [`MAX_SWAPPED_WORK`].
+/// A swap for a task of more CPUs than this loses at most [`MAX_CHEAP_WORK`].
 const SMALL_CPUS_MILLI: u64 = 1_000;
-/// A little more than the default interval of checkpoints.
-const MAX_SWAPPED_WORK: Duration = Duration::from_secs(15 * 60);
+/// Only tasks with so little unsaved work are preempted for a request that goes beyond its fair share. It is a little
+/// more than the default interval of checkpoints.
+const MAX_CHEAP_WORK: Duration = Duration::from_secs(15 * 60);
 /// A task with more unsaved work than this is preempted only after a longer wait.
 const MAX_LOST_CPU_HOURS: u64 = 500;
 /// That wait is this part of the further time that the task would lose.
@@ -24,7 +25,7 @@ const WAIT_FOR_EACH_LOST: f64 = 0.05;
 /// Why a demand may preempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
-    /// Its person is below their fair share, and would hold this much in the end.
+    /// Its person has less than others, and would hold this much in the end.
     Fairness { lent: Amounts, held: Amounts, waited: Duration },
     /// It has waited very long, while younger jobs have started after this time.
     Overtaken(Time),
@@ -59,8 +60,8 @@ pub(crate) fn on_node(
         node.occupants.iter().filter(|it| search.may_consider(it)).collect();
     let alone = candidates.iter().filter(|it| fits(it.amounts) && search.may_take_alone(it));
     let alone = alone.map(|it| search.victims(&[it])).min_by(Victims::by_cost);
-    if !search.may_take_several() {
-        return alone;
+    if !search.stays_in_share() {
+        candidates.retain(|it| it.unsaved <= MAX_CHEAP_WORK);
     }
     // By the work lost for each part of what is missing, as a large victim frees more than is of use.
     let missing = node.held.plus(demand.each).minus(node.capacity);
@@ -120,11 +121,16 @@ impl Search<'_> {
                         && it.unsaved <= max_unsaved(it, waited)
                         && self.shares.exceeds(it.account, self.shares.of_kind(it.account))
                 }
-                Claim::Overtaken(since) => it.started > since && it.framework > own.framework,
+                // A reservation outlasts those with a time limit.
+                Claim::Overtaken(since) => {
+                    it.started > since
+                        && it.framework > own.framework
+                        && !matches!(it.end, End::By(_))
+                }
             }
     }
 
-    fn may_take_several(&self) -> bool {
+    fn stays_in_share(&self) -> bool {
         match self.claim {
             Claim::Fairness { lent, .. } => !self.shares.exceeds(self.demand.seat.account, lent),
             Claim::Overtaken(_) => true,
@@ -152,9 +158,10 @@ impl Search<'_> {
         let each = self.demand.each;
         let is_swap = self.demand.tasks == 1
             && it.in_all.cpus_milli() <= each.cpus_milli().max(SMALL_CPUS_MILLI)
-            && (each.cpus_milli() <= SMALL_CPUS_MILLI || it.unsaved <= MAX_SWAPPED_WORK);
+            && (each.cpus_milli() <= SMALL_CPUS_MILLI || it.unsaved <= MAX_CHEAP_WORK);
         is_swap && self.stays_ahead(it.account, it.in_all)
-            || self.may_take_several() && self.may_take(it.account, it.in_all)
+            || (self.stays_in_share() || it.unsaved <= MAX_CHEAP_WORK)
+                && self.may_take(it.account, it.in_all)
     }
 
     fn work(&self, it: &Occupant) -> f64 {

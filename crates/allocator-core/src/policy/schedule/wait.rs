@@ -36,21 +36,33 @@ pub(crate) struct Wait {
     pub(crate) slots: Vec<Slot>,
 }
 
-/// Which tasks without a time limit are expected to exit.
+/// Which tasks are expected to exit, besides those that reach their time limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Guesses {
+    /// All without a time limit.
     All,
-    /// Older ones may never exit, and then nodes would stay idle for nothing.
+    /// Those without one that have started since. Older ones may never exit, and then nodes would stay idle for nothing.
     StartedSince(Time),
+    /// Time limits are often far too long. So those that have started since run as long again, whatever their limits.
+    /// No task is waited for that takes longer.
+    Short(Time),
     None,
 }
 
 impl Guesses {
-    fn expects_exit(self, occupant: &Occupant) -> bool {
+    /// `None`: it is not waited for.
+    fn exit_of(self, occupant: &Occupant, now: Time) -> Option<End> {
+        let guess = now + now.since(occupant.started);
         match (occupant.end, self) {
-            (End::Now | End::By(_), _) | (End::Guessed(_), Self::All) => true,
-            (End::Guessed(_), Self::StartedSince(time)) => occupant.started >= time,
-            (End::Guessed(_), Self::None) | (End::Never, _) => false,
+            (End::Now, _) => Some(End::Now),
+            (End::Never, _) | (End::Guessed(_), Self::None) => None,
+            (End::By(limit), Self::Short(since)) if limit > now + SOON => {
+                (occupant.started >= since).then_some(End::Guessed(guess))
+            }
+            (End::Guessed(_), Self::StartedSince(since) | Self::Short(since)) => {
+                (occupant.started >= since).then_some(occupant.end)
+            }
+            (End::By(_), _) | (End::Guessed(_), Self::All) => Some(occupant.end),
         }
     }
 }
@@ -83,7 +95,7 @@ pub(crate) fn earliest(
 ) -> Option<Wait> {
     let mut groups = BTreeMap::<&str, Vec<Opening>>::new();
     for (at, node) in nodes.iter().enumerate().filter(|(at, _)| may(*at)) {
-        let capacity = capacity_for(state, node, demand);
+        let capacity = demand.capacity_of(state, node);
         if demand.each.fits_in(capacity)
             && let Some(group) = demand.group_of(state, node.agent)
         {
@@ -116,16 +128,6 @@ pub(crate) fn earliest(
     })
 }
 
-/// With what is reserved for the demand's role.
-fn capacity_for(state: &State, node: &Node, demand: &Demand<'_>) -> Amounts {
-    if demand.revocable || !state.agents.keeping().contains(node.agent) {
-        return node.capacity;
-    }
-    let role = &state.roles.get(demand.seat.role).name;
-    let reserved = state.agents.at(node.agent).map(|agent| agent.free_reserved(role).sum().amounts);
-    node.capacity.plus(reserved.unwrap_or_default())
-}
-
 fn add_openings(
     now: Time,
     (at, node): (usize, &Node),
@@ -146,13 +148,14 @@ fn add_openings(
         openings.extend(std::iter::repeat_n(opening, fitting - tasks));
         tasks = fitting;
         let mut later = node.occupants.iter().enumerate().skip(opening.awaited);
-        let Some((index, next)) = later.find(|(_, it)| guesses.expects_exit(it)) else { return };
+        let exit = later.find_map(|(index, it)| Some((index, it, guesses.exit_of(it, now)?)));
+        let Some((index, next, end)) = exit else { return };
         if tasks == demand.per_agent() {
             return;
         }
         opening.awaited = index + 1;
-        opening.time = next.end.time().max(now);
-        opening.is_certain &= !matches!(next.end, End::Guessed(_));
+        opening.time = opening.time.max(end.time());
+        opening.is_certain &= !matches!(end, End::Guessed(_));
         if next.end != End::Now {
             held = held.minus(next.amounts);
         }
@@ -170,7 +173,7 @@ pub(crate) fn spare(
     let staying = node
         .occupants
         .iter()
-        .filter(|it| it.end.time() > wait.start || !Guesses::None.expects_exit(it));
+        .filter(|it| it.end.time() > wait.start || Guesses::None.exit_of(it, state.now).is_none());
     let held = staying.fold(demand.each.times(tasks), |sum, it| sum.plus(it.amounts));
-    capacity_for(state, node, demand).minus(held)
+    demand.capacity_of(state, node).minus(held)
 }

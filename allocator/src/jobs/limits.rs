@@ -1,4 +1,4 @@
-//! Applies an operator's limit on run time to a job, at each submission, update and retry.
+//! Applies an operator's limits to a job, at each submission, update and retry.
 
 use super::spec::{task_in, task_out, time_limit};
 use headroom_allocator_core::{
@@ -11,12 +11,20 @@ use headroom_jobs::{
 };
 use humantime::format_duration;
 
-/// Refuses tasks that ask for more time than the job's owner may have. Batch tasks that state no time limit get the
-/// operator's, so that their nodes warn them and backfill knows when they are done. Returns whether one has changed.
+/// Refuses tasks that ask for more resources or time than the job's owner may have. Batch tasks without a time limit get
+/// the operator's, so that their nodes warn them and backfill knows when they are done. Returns whether one has changed.
 pub(super) fn apply(state: &State, job: &Summary, tasks: &mut [TaskSpec]) -> Result<bool, Refusal> {
     let mut has_changed = false;
     for task in tasks {
         let role = if task.role.is_empty() { &job.role } else { &task.role };
+        if let Some((scope, limit)) = state.limit_below(&job.owner, role, task.request) {
+            return Err(Refusal::Invalid(format!(
+                "a task asks for {}, which is {} more than the limit of {scope}; ask for less, or have an operator \
+                 raise it with `headroom limit set`",
+                task.request,
+                task.request.minus(limit)
+            )));
+        }
         let Some((allowed, scope)) = state.max_time(&job.owner, role) else { continue };
         match time_limit(task) {
             Some(own) if own > allowed => {
