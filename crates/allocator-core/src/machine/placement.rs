@@ -11,6 +11,7 @@ use crate::{
     policy::{
         eligibility::{Candidate, Choice, Useful},
         fairness::{Order, Place, Skip},
+        gang_search::RoomyAgents,
         quota_limits::HeldBackBy,
     },
 };
@@ -422,9 +423,7 @@ impl Machine {
             let reserved = self.state.backfill.iter().filter(|(_, it)| it.revocable == revocable);
             let reserved =
                 reserved.map(|(_, it)| it.seat).filter(|it| self.gangs.contains(it.at()));
-            for seat in reserved.collect::<BTreeSet<_>>() {
-                self.place_gang(now, seat, revocable);
-            }
+            self.place_gangs(now, reserved.collect::<BTreeSet<_>>(), revocable);
             self.orders.of_mut(revocable).refresh(&self.state);
             let mut first = Vec::new();
             self.orders.of(revocable).walk(|seat| {
@@ -434,7 +433,7 @@ impl Machine {
                 first.push(seat);
                 ControlFlow::Continue(())
             });
-            first.into_iter().for_each(|seat| self.place_gang(now, seat, revocable));
+            self.place_gangs(now, first, revocable);
         }
     }
 
@@ -451,15 +450,27 @@ impl Machine {
             gangs.retain(|slot| place(slot).is_some());
             gangs.sort_by_cached_key(place);
             gangs.truncate(MAX_GANGS_TRIED);
-            gangs.into_iter().for_each(|seat| self.place_gang(now, seat, revocable));
+            self.place_gangs(now, gangs, revocable);
+        }
+    }
+
+    fn place_gangs(
+        &mut self,
+        now: Time,
+        seats: impl IntoIterator<Item = SeatSlot>,
+        revocable: bool,
+    ) {
+        let mut roomy = RoomyAgents::new();
+        for seat in seats {
+            let is_wanting = self.orders.of(revocable).wanting().contains(seat.at());
+            if is_wanting && self.state.may_place_gang(seat, revocable, &mut roomy) {
+                self.place_gang(now, seat, revocable);
+            }
         }
     }
 
     /// Offers a gang all its places, if there are enough.
     fn place_gang(&mut self, now: Time, seat: SeatSlot, revocable: bool) {
-        if !self.orders.of(revocable).wanting().contains(seat.at()) {
-            return;
-        }
         match self.state.places_for_gang(seat, revocable) {
             None => {}
             Some(Ok(places)) => {

@@ -14,6 +14,10 @@ use std::{collections::BTreeMap, sync::Arc};
 /// The offers for a gang.
 pub(crate) type Places = Vec<(Candidate, OfferedResources)>;
 
+/// By the size of a task: the agents that have that much free, up to [`MAX_ROOMY_AGENTS`].
+pub(crate) type RoomyAgents = BTreeMap<Amounts, Vec<usize>>;
+const MAX_ROOMY_AGENTS: usize = 256;
+
 /// Why a gang is not placed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shortage {
@@ -34,6 +38,40 @@ struct Members<'a> {
 }
 
 impl State {
+    /// Whether a search for a gang's places is worth it. In a full cluster, many gangs share one scan of the agents.
+    pub(crate) fn may_place_gang(
+        &self,
+        seat: SeatSlot,
+        revocable: bool,
+        roomy: &mut RoomyAgents,
+    ) -> bool {
+        let Some(wants) = self.seats.at(seat).and_then(|seat| seat.wanted.as_ref()) else {
+            return false;
+        };
+        let each = wants.least();
+        if !revocable && !self.agents.keeping().is_empty() || !each.has_whole_gpus() {
+            return true;
+        }
+        let columns = self.agents.columns(revocable);
+        let agents = roomy.entry(each).or_insert_with(|| {
+            let mut found = Vec::new();
+            // The search asks about each agent that fits, until one is allowed.
+            _ = columns.best(each, |agent| {
+                if found.len() < MAX_ROOMY_AGENTS {
+                    found.push(agent);
+                }
+                found.len() == MAX_ROOMY_AGENTS
+            });
+            found
+        });
+        let least = wants.gang.as_ref().map_or(1, |gang| gang.at_least.min(wants.waiting().len()));
+        let slots = agents.iter().map(|&agent| {
+            let candidate = Candidate { seat, agent, revocable };
+            each.times_in(self.beside_reservations(candidate, columns.free(agent)))
+        });
+        agents.len() == MAX_ROOMY_AGENTS || slots.fold(0, usize::saturating_add) >= least
+    }
+
     /// Places for a waiting gang on what is free; `None`: the seat has no gang.
     pub(crate) fn places_for_gang(
         &self,
