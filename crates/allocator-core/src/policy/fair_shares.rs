@@ -72,6 +72,12 @@ impl FairShares {
         self.holders[account.at()].held
     }
 
+    /// Orders accounts by how much of their fair shares they hold.
+    pub(crate) fn rank(&self, account: AccountSlot) -> u64 {
+        // The bits of numbers that are not negative are in their order.
+        (self.share(self.of_kind(account)) / self.fair(account).max(ROUNDING)).to_bits()
+    }
+
     /// Whether an account with so much would be above its fair share.
     pub(crate) fn exceeds(&self, account: AccountSlot, amounts: Amounts) -> bool {
         self.share(amounts) > self.fair(account) + ROUNDING

@@ -28,7 +28,11 @@ use crate::{
 use demand::Demand;
 use nodes::Node;
 use planner::Planner;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    iter::Peekable,
+    time::Duration,
+};
 use victims::Claim;
 use wait::{Guesses, Wait};
 
@@ -154,7 +158,8 @@ fn claimant(state: &State, slot: SeatSlot) -> Option<Demand<'_>> {
     (has_waited && seat.answers.ignored == 0).then(|| Demand::of(state, slot, true))?
 }
 
-/// Gives those who have less than others one task after the other, in turns.
+/// Gives those below their fair share one task after the other, in turns. Then the others follow, the poorest first:
+/// in turns, a victim's own job would get a part of what is freed.
 fn preempt_for_fairness(
     planner: &mut Planner<'_>,
     order: &Order,
@@ -167,31 +172,52 @@ fn preempt_for_fairness(
         return;
     }
     let (before, after) = accounts.split_at(*next % accounts.len());
-    let seats =
-        |account: &AccountSlot| order.seats_of(*account).take(MAX_SEATS_EXAMINED).peekable();
-    let mut turns: std::collections::VecDeque<_> = after.iter().chain(before).map(seats).collect();
+    let with_seats = |account: &AccountSlot| {
+        (*account, order.seats_of(*account).take(MAX_SEATS_EXAMINED).peekable())
+    };
+    let mut turns: VecDeque<_> = after.iter().chain(before).map(with_seats).collect();
+    let mut others = BTreeMap::new();
     let mut served = 0;
-    while let Some(mut seats) = turns.pop_front() {
+    while let Some((account, mut seats)) = turns.pop_front() {
         if planner.effort >= MAX_EFFORT {
             *next += served;
             return;
         }
         served += 1;
-        while let Some(slot) = seats.peek() {
-            // It has declined capacity that may be free by now.
-            let demand =
-                claimant(state, *slot).filter(|it| it.seat.filters == 0 && planner.is_open(it));
-            if let Some(demand) = demand {
-                let Some(claim) = planner.fair_claim(&demand) else { break };
-                if planner.preempt(&demand, claim, f64::INFINITY) {
-                    turns.push_back(seats);
-                    break;
-                }
-            }
-            seats.next();
+        if !planner.shares.falls_short(account, planner.shares.of_kind(account)) {
+            others.insert((planner.shares.rank(account), account), seats);
+        } else if preempt_for_next(planner, &mut seats) {
+            turns.push_back((account, seats));
         }
     }
     *next = 0;
+    while planner.effort < MAX_EFFORT
+        && let Some(((_, account), mut seats)) = others.pop_first()
+    {
+        if preempt_for_next(planner, &mut seats) {
+            others.insert((planner.shares.rank(account), account), seats);
+        }
+    }
+}
+
+/// Makes room for one more request of the first of these seats for which that is possible.
+fn preempt_for_next(
+    planner: &mut Planner<'_>,
+    seats: &mut Peekable<impl Iterator<Item = SeatSlot>>,
+) -> bool {
+    while let Some(slot) = seats.peek() {
+        // A seat with filters has declined capacity that may be free by now.
+        if let Some(demand) = claimant(planner.state, *slot)
+            && demand.seat.filters == 0
+            && planner.is_open(&demand)
+            && let Some(claim) = planner.fair_claim(&demand)
+            && planner.preempt(&demand, claim, f64::INFINITY)
+        {
+            return true;
+        }
+        seats.next();
+    }
+    false
 }
 
 /// A person's first request that has no capacity coming.
@@ -267,7 +293,10 @@ fn guessed_start(
 
 /// Preempts what has overtaken a starved demand, if that loses little enough.
 fn evict(planner: &mut Planner<'_>, demand: &Demand<'_>, starved_for: Duration) -> bool {
-    let Some(since) = demand.seat.waiting_since.filter(|_| demand.seat.filters == 0) else {
+    if demand.seat.filters > 0 {
+        return false;
+    }
+    let Some(since) = demand.seat.waiting_since else {
         return false;
     };
     let missed = planner.shares.share(demand.total()) * starved_for.as_secs_f64();
