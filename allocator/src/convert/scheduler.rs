@@ -44,7 +44,8 @@ pub(crate) fn framework_in(
     if info.name.is_empty() {
         return Err(wrong("framework.name", "is empty"));
     }
-    let (is_job, queue_priority) = (info.job.is_some(), queue_priority(&info));
+    let is_job = info.job.is_some();
+    let queue_priority = queue_priority(&info);
     let capabilities = capabilities_of(&info);
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;

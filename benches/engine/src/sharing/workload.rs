@@ -345,7 +345,10 @@ impl Workload {
 
     fn answer(&mut self, id: FrameworkId, offer: &Arc<OfferMade>) -> Result<(), BenchError> {
         let stands = self.machine.state().offers.get(offer.offer).is_some();
-        let Some(job) = self.jobs.get_mut(&id).filter(|_| stands) else { return Ok(()) };
+        if !stands {
+            return Ok(());
+        }
+        let Some(job) = self.jobs.get_mut(&id) else { return Ok(()) };
         let kind = job.kind;
         let amounts = request(job.task_cpus());
         let fitting = offer.resources.amounts.cpus_milli() / amounts.cpus_milli();

@@ -222,7 +222,7 @@ impl Roles {
     pub(crate) fn set_configured(&mut self, slot: RoleSlot, is_configured: bool) -> bool {
         let is_change = std::mem::replace(&mut self.get_mut(slot).is_configured, is_configured)
             != is_configured;
-        let mut next = Some(slot).filter(|_| is_change);
+        let mut next = is_change.then_some(slot);
         while let Some(at) = next {
             let role = self.get_mut(at);
             role.configured_roles =

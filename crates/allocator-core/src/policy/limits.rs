@@ -164,7 +164,7 @@ impl State {
     /// Refuses a person's seats in these further roles if they exceed a limit, or the person's part of a shared bound.
     pub(crate) fn check_new_seats(&self, person: &str, roles: &[&String]) -> Result<(), Refusal> {
         let share_of = |name: &str| self.roles.share_of_name(name);
-        for name in roles.iter().filter(|_| !self.limits.is_empty()) {
+        for name in roles {
             for (limited, limit) in self.limits_on(person, share_of(name)) {
                 let Some(most) = limit.max_jobs else { continue };
                 let is_under = |name: &&&String| match limited {

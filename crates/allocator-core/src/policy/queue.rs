@@ -114,7 +114,7 @@ impl State {
     #[must_use]
     pub fn is_at_limit(&self, framework: &Framework) -> bool {
         self.seats.of(framework).any(|seat| {
-            let Some(wants) = seat.wanted.as_ref().filter(|_| !self.limits.is_empty()) else {
+            let Some(wants) = &seat.wanted else {
                 return false;
             };
             let tasks = wants.gang.as_ref().map_or(1, |gang| gang.at_least);
@@ -202,7 +202,10 @@ impl State {
         let mut left = found.len();
         let mut has_array = BTreeSet::new();
         for (position, slot) in order.into_iter().enumerate() {
-            let Some(seat) = self.seats.at(slot).filter(|_| left > 0) else { break };
+            if left == 0 {
+                break;
+            }
+            let Some(seat) = self.seats.at(slot) else { continue };
             let asked = found.get_mut(&seat.framework).filter(|it| it.is_none());
             if asked.is_none() && position >= MAX_ESTIMATED {
                 continue;
@@ -286,10 +289,10 @@ impl Forecast<'_> {
     fn until_preemption(&mut self, now: Time, demand: &Demand<'_>) -> Option<Duration> {
         let left = (demand.seat.waiting_since? + MIN_WAIT).since(now);
         let may = demand.revocable && schedule::may_preempt(self.planner.state) && !left.is_zero();
-        let claim = self
-            .planner
-            .fair_claim(demand)
-            .filter(|_| may && self.planner.effort < schedule::MAX_EFFORT)?;
+        if !may || self.planner.effort >= schedule::MAX_EFFORT {
+            return None;
+        }
+        let claim = self.planner.fair_claim(demand)?;
         self.planner.preempt(demand, claim, f64::INFINITY).then_some(left)
     }
 
@@ -299,7 +302,7 @@ impl Forecast<'_> {
             .slots
             .iter()
             .try_fold(wait.start, |most, it| Some(most.max(self.not_before[it.node]?)));
-        let start = earlier.filter(|_| wait.is_certain);
+        let start = if wait.is_certain { earlier } else { None };
         let limit = demand.end.map(|end| end.since(self.planner.state.now));
         let end = match (start, limit) {
             (Some(start), Some(limit)) => End::By(start + limit),

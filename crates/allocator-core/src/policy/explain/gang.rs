@@ -39,7 +39,8 @@ impl State {
         if why.impossible {
             return Some(why);
         }
-        let (size, least) = (wants.waiting().len(), wants.gang.as_ref()?.at_least);
+        let size = wants.waiting().len();
+        let least = wants.gang.as_ref()?.at_least;
         let gang = match least < size {
             true => format!("a gang of {size}, at least {least}"),
             false => format!("a gang of {size}"),

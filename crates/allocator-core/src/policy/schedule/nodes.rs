@@ -189,7 +189,7 @@ fn occupant(state: &State, task: &Task) -> Occupant {
         framework: task.framework,
         account: task.account,
         amounts,
-        in_all: seat.filter(|_| is_gang).map_or(amounts, |seat| seat.held),
+        in_all: if is_gang { seat.map_or(amounts, |seat| seat.held) } else { amounts },
         is_gang,
         started: now.earlier_by(ran),
         unsaved: task.unsaved(now),
