@@ -45,7 +45,7 @@ pub(crate) struct Arguments {
     json: bool,
     /// Run only this benchmark: allocation, loopback, polling, encryption, slow-clients, page,
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
-    /// with `allocate`: cycles, forever, placements, mixed, quota, sorter, memory or why;
+    /// with `allocate`: cycles, forever, placements, mixed, sharing, quota, sorter, memory or why;
     /// with `jobs`: throughput, arrays, growth, queries, foreground, waiting, inputs, webhook or web-ui;
     /// with `python`: start, pull, guarded-pull or map; with `slurm`: throughput or squeue
     #[arg(long, value_name = "NAME")]
