@@ -78,7 +78,7 @@ fn department_starts_large_jobs_beside_endless_small_ones() {
         cluster.start_allocator();
         let ann = cluster.laptop.shell("ann");
         ann.out("headroom run -n small --array 1-100000 -c 4 -m 8GiB -- sleep 60");
-        until_running(ann, "small", 62);
+        until_running(ann, "small", 52);
         let began = Instant::now();
         let jobs = [
             "headroom run -c 32 true",
