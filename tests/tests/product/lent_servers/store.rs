@@ -126,6 +126,8 @@ fn a_node_uploads_again_what_the_store_has_lost() {
     let id = cluster.operator().out("ls state/inputs; rm state/inputs/*");
     cluster.start_allocator();
     cluster.operator().until(&format!("[ -e state/inputs/{id} ]"));
+    // The file is in the directory a moment before the upload is complete.
+    cluster.laptop.shell("ann").until("headroom inspect lost | grep 'in the store'");
     cluster.destroy(0);
     assert_eq!(
         cluster.laptop.shell("ann").out("headroom job fetch lost >&2; cat lost/out/*"),
