@@ -169,6 +169,46 @@ impl FromIterator<usize> for SlotSet {
     }
 }
 
+/// A set whose slots lie far apart. A search in it visits no empty word.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SparseSlotSet {
+    words: Vec<u64>,
+    /// The indices of those with a slot.
+    used: SlotSet,
+}
+
+impl SparseSlotSet {
+    #[inline]
+    pub(crate) fn insert(&mut self, slot: usize) {
+        let at = slot / BITS;
+        if at >= self.words.len() {
+            self.words.resize(at + 1, 0);
+        }
+        if self.words[at] == 0 {
+            self.used.insert(at);
+        }
+        self.words[at] |= 1 << (slot % BITS);
+    }
+
+    #[inline]
+    pub(crate) fn remove(&mut self, slot: usize) {
+        let Some(word) = self.words.get_mut(slot / BITS) else { return };
+        *word &= !(1 << (slot % BITS));
+        if *word == 0 {
+            self.used.remove(slot / BITS);
+        }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.used.is_empty()
+    }
+
+    /// All slots in ascending order. Two loops over this are much faster than one over its flattened form.
+    pub(crate) fn by_word(&self) -> impl Iterator<Item = impl Iterator<Item = usize>> + '_ {
+        self.used.iter().map(|at| bits(at, self.words[at]))
+    }
+}
+
 /// The slots in the word at index `at`.
 fn bits(at: usize, mut word: u64) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
@@ -192,10 +232,14 @@ mod tests {
             from in 0usize..10_000,
         ) {
             let (mut set, mut plain) = (SlotSet::default(), BTreeSet::new());
+            let mut sparse = SparseSlotSet::default();
             for (slot, is_in) in changes {
                 set.set(slot, is_in);
+                if is_in { sparse.insert(slot) } else { sparse.remove(slot) }
                 if is_in { plain.insert(slot) } else { plain.remove(&slot) };
             }
+            prop_assert!(sparse.by_word().flatten().eq(plain.iter().copied()));
+            prop_assert_eq!(sparse.is_empty(), plain.is_empty());
             prop_assert_eq!(set.iter().collect::<BTreeSet<_>>(), plain.clone());
             prop_assert_eq!(set.len(), plain.len());
             prop_assert_eq!(set.next(from), plain.range(from..).next().copied());

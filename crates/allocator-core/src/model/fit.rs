@@ -21,7 +21,7 @@ use crate::amounts::{
     kind::KINDS,
     resources::Amounts,
     scale::{Scale, weighed},
-    slots::SlotSet,
+    slots::{SlotSet, SparseSlotSet},
 };
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -101,7 +101,7 @@ pub struct Columns {
 /// Agents of similar size.
 #[derive(Clone, Debug, Default)]
 struct Class {
-    slots: SlotSet,
+    slots: SparseSlotSet,
     /// A lower bound of the agents' sizes.
     least: i32,
 }
@@ -347,20 +347,22 @@ impl Columns {
         while let Some(at) = self.occupied.next(next) {
             next = at + 1;
             let (class, mut best) = (&self.classes[at], (i32::MAX, None));
-            for slot in class.slots.iter() {
-                let size = self.size[slot];
-                if (least..best.0).contains(&size)
-                    && request.fits_in(self.free[slot])
-                    && allowed(slot)
-                {
-                    best = (size, Some(slot));
-                    if size == least || size == class.least {
-                        break;
+            'class: for word in class.slots.by_word() {
+                for slot in word {
+                    let size = self.size[slot];
+                    if (least..best.0).contains(&size)
+                        && request.fits_in(self.free[slot])
+                        && allowed(slot)
+                    {
+                        best = (size, Some(slot));
+                        if size == least || size == class.least {
+                            break 'class;
+                        }
                     }
-                }
-                left -= 1;
-                if left == 0 {
-                    return ControlFlow::Continue(());
+                    left -= 1;
+                    if left == 0 {
+                        return ControlFlow::Continue(());
+                    }
                 }
             }
             if best.1.is_some() {
