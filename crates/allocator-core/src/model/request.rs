@@ -68,8 +68,11 @@ impl Request {
     }
 
     #[must_use]
+    #[inline]
     pub fn fits_in(&self, free: &Resources) -> bool {
-        self.with_ports(&free.ports).is_some_and(|resources| resources.fits_in(free))
+        self.amounts.fits_in(free.amounts)
+            && (!self.needs_ports()
+                || self.with_ports(&free.ports).is_some_and(|resources| resources.fits_in(free)))
     }
 
     #[must_use]

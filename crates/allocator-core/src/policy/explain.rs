@@ -367,8 +367,10 @@ impl State {
             )
         };
         let mut hints = self.hints(framework, request, possible);
-        let fitting = agents.iter().filter(|agent| request.fits_in(&agent.total));
-        hints.extend(self.hints_to_reactivate(fitting));
+        if possible {
+            let fitting = agents.iter().filter(|agent| request.fits_in(&agent.total));
+            hints.extend(self.hints_to_reactivate(fitting));
+        }
         hints.extend(barriers.iter().flatten().take(1).map(|barrier| remedy(barrier).to_owned()));
         let agents = reasons.collect();
         let mut why = Why { summary, agents, hints, waiting: true, impossible: !possible };

@@ -135,24 +135,8 @@ impl State {
         name: &str,
         request: &Request,
     ) {
-        // After a restart, the allocator knows nothing of a node but its name until it connects.
-        if let Some(unseen) = self
-            .agents
-            .iter()
-            .find(|agent| why.impossible && !agent.connected && agent.total.is_empty())
-        {
-            why.impossible = false;
-            why.summary = format!(
-                "{name} waits: {} has not connected yet, and no other node has {request}",
-                unseen.node.hostname
-            );
-            return why.hints.clear();
-        }
-        if why.impossible
-            && let Some(lost) = self.lost.values().next()
-        {
-            why.hints
-                .push(format!("{} is lost, and does not count until it returns", lost.hostname));
+        if why.impossible {
+            return self.mention_absent_nodes(why, name, request);
         }
         let takes = |revocable| self.seats.of(framework).any(|seat| self.accepts(seat, revocable));
         let is_allowed = |agent: &Agent| {
@@ -163,9 +147,9 @@ impl State {
         let large = || {
             self.agents.iter().filter(|agent| request.fits_in(&agent.total) && is_allowed(agent))
         };
+        let promising = || large().filter(|agent| !agent.lends_only);
         if takes(false)
-            && let Some(best) =
-                large().filter(|agent| !agent.lends_only).max_by_key(|agent| agent.connected)
+            && let Some(best) = promising().find(|it| it.connected).or_else(|| promising().last())
         {
             if !best.connected {
                 why.summary = format!(
@@ -211,6 +195,22 @@ impl State {
         why.impossible = true;
         why.summary = format!("{name} can never start: {cause}");
         why.hints = vec![hint.to_owned()];
+    }
+
+    /// No node that is here is large enough.
+    fn mention_absent_nodes(&self, why: &mut Why, name: &str, request: &Request) {
+        // After a restart, the allocator knows nothing of a node but its name until it connects.
+        if let Some(unseen) = self.agents.iter().find(|it| it.total.is_empty() && !it.connected) {
+            why.impossible = false;
+            why.summary = format!(
+                "{name} waits: {} has not connected yet, and no other node has {request}",
+                unseen.node.hostname
+            );
+            why.hints.clear();
+        } else if let Some(lost) = self.lost.values().next() {
+            why.hints
+                .push(format!("{} is lost, and does not count until it returns", lost.hostname));
+        }
     }
 
     fn never_lends(&self, agent: &Agent, request: &Request) -> Option<Obstacle> {
