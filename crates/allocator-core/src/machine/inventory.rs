@@ -81,7 +81,9 @@ impl Machine {
         }
         self.confirm_launch(held.handle, effects);
         let Some(task) = self.state.tasks.by_handle.get(&held.handle) else { return };
-        if let Some(kill) = task.kill.filter(|_| held.state.holds_resources()) {
+        if let Some(kill) = &task.kill
+            && held.state.holds_resources()
+        {
             let repeated = Effect::Agent(id, kill.order(held.handle));
             return effects.push(self.drain_order(id, held.handle).unwrap_or(repeated));
         }
@@ -139,7 +141,7 @@ impl Machine {
         let kill = Kill { grace: None, reason, at: now };
         if let Some(task) = self.held_task(now, id, held) {
             let state = TaskState::Killing;
-            self.enter_task(Task { is_orphan: true, state, kill: Some(kill), ..task });
+            self.enter_task(Task { is_orphan: true, state, kill: Some(kill.into()), ..task });
         }
         effects.push(Effect::Agent(id, kill.order(held.handle)));
     }

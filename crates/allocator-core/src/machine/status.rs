@@ -318,7 +318,8 @@ impl Machine {
         let task = self.state.tasks.by_handle.get_mut(&handle);
         if let Some(task) = task.filter(|task| !task.state.is_terminal()) {
             let kill = Kill { grace, reason, at: self.state.now };
-            (task.state, task.kill) = (TaskState::Killing, Some(kill));
+            task.state = TaskState::Killing;
+            task.kill = Some(kill.into());
             effects.push(Effect::Agent(task.agent, kill.order(handle)));
         }
     }

@@ -237,7 +237,8 @@ impl Machine {
             self.forget(handle, effects);
         } else if !task.state.is_terminal() {
             let kill = Kill { grace: None, reason, at: self.state.now };
-            (task.state, task.kill) = (TaskState::Killing, Some(kill));
+            task.state = TaskState::Killing;
+            task.kill = Some(kill.into());
             effects.push(Effect::Agent(task.agent, kill.order(handle)));
         }
     }

@@ -67,8 +67,8 @@ pub struct Task {
     pub is_orphan: bool,
     /// How it was ordered, until its agent confirms that.
     pub(crate) unconfirmed: Option<Unconfirmed>,
-    /// The newest order to kill it, to be repeated if its agent missed it.
-    pub(crate) kill: Option<Kill>,
+    /// The newest order to kill it, to be repeated if its agent missed it. Few tasks have one.
+    pub(crate) kill: Option<Box<Kill>>,
 }
 
 /// An order to kill a task.
@@ -95,6 +95,7 @@ impl Task {
             reserved: self.reserved.clone(),
             unacknowledged: None,
             unconfirmed: None,
+            kill: self.kill.clone(),
             ..*self
         }
     }

@@ -160,7 +160,7 @@ fn occupant(state: &State, task: &Task) -> Occupant {
     let terms = framework.map(|it| it.info.terms).unwrap_or_default();
     let is_service = framework.is_some_and(|it| it.info.hands_over);
     let ran = task.run_time(now);
-    let killed_at = task.kill.map_or(task.since, |kill| kill.at);
+    let killed_at = task.kill.as_ref().map_or(task.since, |kill| kill.at);
     let own_limit = terms.time_limit.filter(|limit| ran < limit.saturating_add(MAX_EXIT_DELAY));
     let own_deadline = own_limit.map(|limit| now + limit.saturating_sub(ran));
     let operators = state.deadline_of(task).filter(|at| now.since(*at) < MAX_EXIT_DELAY);
