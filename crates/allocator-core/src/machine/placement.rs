@@ -55,27 +55,36 @@ impl Machine {
         let mut pick =
             Picking { machine: self, agent, revocable, amounts, free: None, is_over: false, picks };
         let Some(of) = state.agents.at(agent) else { return pick.picks };
-        let nobody = SlotSet::default();
-        let open = if SMALLEST.fits_in(amounts) { order.open() } else { &nobody };
+        let nobody = const { &SlotSet::NONE };
+        let open = if SMALLEST.fits_in(amounts) { order.open() } else { nobody };
         if open.is_empty() && order.wanting().is_empty() {
             return pick.picks;
         }
-        let reservations = state.backfill.on(agent).iter().filter(|it| it.revocable == revocable);
-        let mut holders =
-            reservations.map(|it| it.seat).filter(|it| order.place(*it, &state.roles).is_some());
-        if holders.any(|slot| pick.try_seat(order, slot).is_break() && !pick.is_over) {
-            return pick.picks;
+        let mut larger_than = amounts;
+        for reservation in state.backfill.on(agent).iter().filter(|it| it.revocable == revocable) {
+            if order.place(reservation.seat, &state.roles).is_some()
+                && pick.try_seat(order, reservation.seat).is_break()
+                && !pick.is_over
+            {
+                return pick.picks;
+            }
+            // No time limit is short enough for backfill there.
+            if reservation.is_imminent {
+                larger_than = larger_than.min(reservation.spare);
+            }
         }
         pick.is_over = false;
         let filters = of.filters(Hides::of(revocable));
         let all_hide = !filters.is_empty() && filters.all_hide(amounts);
-        let hidden = if all_hide { filters.seats() } else { &nobody };
-        let skip = Skip { hidden, larger_than: amounts };
+        let hidden = if all_hide { filters.seats() } else { nobody };
+        let skip = Skip { hidden, larger_than };
         let few = all_hide.then(|| few(open, order.wanting(), hidden)).flatten();
-        if let Some(mut few) = few {
-            few.sort_by_cached_key(|slot| order.place(*slot, &state.roles));
-            few.retain(|slot| order.place(*slot, &state.roles).is_some());
-            let _ = few.into_iter().try_for_each(|slot| pick.try_seat(order, slot));
+        if let Some(few) = few {
+            let places = few.iter().filter_map(|it| Some((order.place(*it, &state.roles)?, *it)));
+            let places: Vec<_> = places.collect();
+            let mut sorted: SmallVec<[_; FEW]> = places.iter().collect();
+            sorted.sort_unstable();
+            let _ = sorted.into_iter().try_for_each(|(_, slot)| pick.try_seat(order, *slot));
         } else {
             order.walk_some(|_| true, skip, |slot| pick.try_seat(order, slot));
         }

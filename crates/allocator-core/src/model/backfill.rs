@@ -132,6 +132,6 @@ impl Reservations {
 impl Reservation {
     /// Whether a task that exits by `end` may still be there at the start.
     pub(crate) fn is_delayed_by(&self, end: Option<Time>) -> bool {
-        end.is_none_or(|end| end > self.start)
+        self.is_imminent || end.is_none_or(|end| end > self.start)
     }
 }

@@ -170,9 +170,16 @@ impl State {
     /// first for their guarantee may have all.
     #[inline]
     pub(crate) fn beside_reservations(&self, candidate: Candidate, free: Amounts) -> Amounts {
+        if !self.backfill.agents().contains(candidate.agent) {
+            return free;
+        }
+        self.backfill_of(candidate, free)
+    }
+
+    #[inline(never)]
+    fn backfill_of(&self, candidate: Candidate, free: Amounts) -> Amounts {
         let Candidate { seat: slot, agent, revocable } = candidate;
-        let has_any = self.backfill.agents().contains(agent);
-        let Some(seat) = has_any.then(|| self.seats.at(slot)).flatten() else { return free };
+        let Some(seat) = self.seats.at(slot) else { return free };
         let mut roles = self.roles.upwards(self.roles.share_of(seat.role));
         if !revocable && roles.any(|(_, role)| role.comes_first()) {
             return free;

@@ -18,13 +18,14 @@ use crate::{
     },
     model::{
         quota::UNLIMITED,
-        roles::{MAX_DEPTH, RoleSlot, Roles, WEIGHT_ONE},
+        roles::{RoleSlot, Roles, WEIGHT_ONE},
         seat::{Seat, SeatSlot, Seats},
         slot::AccountSlot,
         state::State,
     },
 };
 use seats::{ByShare, Entry, Position, SeatOrder};
+use smallvec::SmallVec;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -42,10 +43,18 @@ struct Stale {
 }
 
 impl Stale {
+    /// Mostly it is marked already.
+    #[inline]
     fn mark(&mut self, at: u32) {
-        if self.listed.insert(at as usize) {
-            self.list.push(at);
+        if !self.listed.contains(at as usize) {
+            self.add(at);
         }
+    }
+
+    #[inline(never)]
+    fn add(&mut self, at: u32) {
+        self.listed.insert(at as usize);
+        self.list.push(at);
     }
 
     fn take(&mut self) -> Option<u32> {
@@ -205,14 +214,21 @@ impl Order {
         if old == new {
             return;
         }
-        let entry_in = |account, key: Option<(AccountSlot, Entry)>| {
-            key.filter(|(of, _)| *of == account).map(|(_, entry)| entry)
-        };
-        let left =
-            old.map(|(account, _)| account).filter(|old| new.is_none_or(|new| new.0 != *old));
-        for account in left.into_iter().chain(new.map(|(account, _)| account)) {
-            self.seats[account.at()].replace(slot, entry_in(account, old), entry_in(account, new));
-            self.stale_accounts.mark(account.0);
+        match (old, new) {
+            (Some((from, old)), Some((to, new))) if from == to => {
+                self.seats[to.at()].replace(slot, Some(old), Some(new));
+                self.stale_accounts.mark(to.0);
+            }
+            _ => {
+                if let Some((from, old)) = old {
+                    self.seats[from.at()].replace(slot, Some(old), None);
+                    self.stale_accounts.mark(from.0);
+                }
+                if let Some((to, new)) = new {
+                    self.seats[to.at()].replace(slot, None, Some(new));
+                    self.stale_accounts.mark(to.0);
+                }
+            }
         }
     }
 
@@ -224,13 +240,20 @@ impl Order {
 
     fn enter_account(&mut self, slot: AccountSlot, state: &State) {
         let seats = &mut self.seats[slot.at()];
-        seats.queue_share = self.scale.share(seats.queue_held, WEIGHT_ONE);
+        seats.queue_share = match seats.queue_held.is_zero() {
+            true => 0,
+            false => self.scale.share(seats.queue_held, WEIGHT_ONE),
+        };
+        let has_demand = !seats.is_empty();
         let role = state.accounts.get(slot).role;
-        let new = (!seats.is_empty()).then(|| (role, self.account_key(slot, state)));
         let old = self.account_keys[slot.at()];
-        let stays = old.is_some() && new.is_some();
+        let stays = old.is_some() && has_demand;
         // As with roles, one that stands alone keeps its key.
-        if old == new || stays && self.accounts[role.at()].len() == 1 {
+        if stays && self.accounts[role.at()].len() == 1 {
+            return;
+        }
+        let new = has_demand.then(|| (role, self.account_key(slot, state)));
+        if old == new {
             return;
         }
         self.account_keys[slot.at()] = new;
@@ -254,16 +277,17 @@ impl Order {
     fn enter_role(&mut self, slot: RoleSlot, roles: &Roles) {
         let role = roles.get(slot);
         let demanding = !self.accounts[slot.at()].is_empty();
-        let own = (role.has_children && demanding)
-            .then(|| (true, self.scale.share(role.own, WEIGHT_ONE)));
-        self.stand(slot.at() + 1, slot.0, 1, own);
-        let full = !self.revocable && roles.is_full(slot);
+        self.stand(slot.at() + 1, (slot.0, 1), role.has_children && demanding, |scale| {
+            (true, scale.share(role.own, WEIGHT_ONE))
+        });
+        let revocable = self.revocable;
+        let full = !revocable && roles.is_full(slot);
         let present = !full && (demanding || !self.children[slot.at() + 1].is_empty());
-        let in_turn = self.revocable || roles.with_quota == 0 || !role.comes_first();
         let siblings = role.parent.map_or(0, |parent| parent.at() + 1);
-        let key = present
-            .then(|| (in_turn, self.scale.share(roles.held_in_share(slot), role.weight_milli)));
-        let came_or_went = self.stand(siblings, slot.0, 0, key);
+        let came_or_went = self.stand(siblings, (slot.0, 0), present, |scale| {
+            let in_turn = revocable || roles.with_quota == 0 || !role.comes_first();
+            (in_turn, scale.share(roles.held_in_share(slot), role.weight_milli))
+        });
         // Whether the one above has somebody demanding may have changed.
         if let Some(parent) = role.parent.filter(|_| came_or_went) {
             self.stale_roles.mark(parent.0);
@@ -271,11 +295,22 @@ impl Order {
     }
 
     /// Enters a role among others as the `which`th of its keys; says whether it came or went.
-    fn stand(&mut self, among: usize, role: u32, which: usize, key: Option<RoleKey>) -> bool {
+    #[inline]
+    fn stand(
+        &mut self,
+        among: usize,
+        (role, which): (u32, usize),
+        is_present: bool,
+        key: impl FnOnce(&Scale) -> RoleKey,
+    ) -> bool {
         let (entered, set) = (&mut self.role_keys[role as usize][which], &mut self.children[among]);
         let old = *entered;
         // One that stands alone keeps its key, however old: there is none to compare it with.
-        if old == key || old.is_some() && key.is_some() && set.len() == 1 {
+        if old.is_some() && is_present && set.len() == 1 {
+            return false;
+        }
+        let key = is_present.then(|| key(&self.scale));
+        if old == key {
             return false;
         }
         *entered = key;
@@ -404,7 +439,7 @@ impl Order {
     /// A seat's place: where two differ first, there the lesser comes first. `None`: it has none,
     /// because it may have nothing or its role is full.
     pub(crate) fn place(&self, slot: SeatSlot, roles: &Roles) -> Option<Place> {
-        let (account, entry) = (*self.seat_keys.get(slot.at())?)?;
+        let (account, entry) = self.seat_keys.get(slot.at()).copied().flatten()?;
         let in_account = match entry {
             Entry::Alone(share) => (share, slot.0, None),
             Entry::Queued { waiting, .. } => {
@@ -412,17 +447,14 @@ impl Order {
             }
         };
         let (role, key) = self.account_keys[account.at()]?;
-        let mut path = [((false, 0), 0); MAX_DEPTH + 1];
-        let mut depth = 0;
+        let mut path = RolePath::new();
         if let Some(own) = self.role_keys[role.at()][1] {
-            path[0] = (own, role.0);
-            depth = 1;
+            path.push((own, role.0));
         }
         for (at, _) in roles.upwards(role) {
-            path[depth] = (self.role_keys[at.at()][0]?, at.0);
-            depth += 1;
+            path.push((self.role_keys[at.at()][0]?, at.0));
         }
-        path[..depth].reverse();
+        path.reverse();
         Some((path, key, in_account))
     }
 }
@@ -432,9 +464,11 @@ fn position(slot: SeatSlot, seat: &Seat) -> Option<Position> {
     Some((Reverse(seat.queue_priority?), seat.framework, slot))
 }
 
-/// The keys and slots of its roles from the root down, its account, and its place in that.
-pub(crate) type Place =
-    ([(RoleKey, u32); MAX_DEPTH + 1], AccountKey, (Share, u32, Option<Position>));
+/// The keys and slots of a seat's roles, from the root down.
+type RolePath = SmallVec<[(RoleKey, u32); 2]>;
+
+/// Its roles, its account, and its place in that.
+pub(crate) type Place = (RolePath, AccountKey, (Share, u32, Option<Position>));
 
 /// The orders for promised and for lent resources.
 #[derive(Clone, Debug)]

@@ -49,8 +49,10 @@ impl Roles {
                 let others = self.get(parent).lacked_below.minus(role.lacks());
                 kept_for_others = kept_for_others.plus(others);
             }
-            let is_unknown = self.await_tasks && role.quota.limit != UNLIMITED;
-            let left = if is_unknown { Amounts::ZERO } else { role.left() };
+            if role.quota.limit == UNLIMITED {
+                continue;
+            }
+            let left = if self.await_tasks { Amounts::ZERO } else { role.left() };
             if !room.fits_in(left) {
                 (room, by) = (room.min(left), Some(HeldBackBy::Limit(at)));
             }

@@ -71,6 +71,7 @@ impl SeatOrder {
         !self.queue.is_empty() && self.least.fits_in(free)
     }
 
+    #[inline]
     pub(super) fn replace(&mut self, slot: SeatSlot, old: Option<Entry>, new: Option<Entry>) {
         if let Some(Entry::Alone(share)) = old {
             let key = ByShare::new(share, slot);
@@ -85,6 +86,12 @@ impl SeatOrder {
                 false => self.alone.insert(self.alone.partition_point(|other| *other < key), key),
             }
         }
+        if matches!((old, new), (Some(Entry::Queued { .. }), _) | (_, Some(Entry::Queued { .. }))) {
+            self.replace_queued(old, new);
+        }
+    }
+
+    fn replace_queued(&mut self, old: Option<Entry>, new: Option<Entry>) {
         let queued = |entry| match entry {
             Some(Entry::Queued { held, waiting }) => (held, waiting),
             _ => (Amounts::ZERO, None),
