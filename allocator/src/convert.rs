@@ -37,6 +37,11 @@ pub(crate) fn page_size(asked: u32, most: usize) -> usize {
     if asked == 0 { DEFAULT_PAGE_SIZE } else { most.min(asked as usize) }
 }
 
+/// For a 32-bit field.
+pub(crate) fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
 /// A message has an invalid field.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{field}: {problem}")]

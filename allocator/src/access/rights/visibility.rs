@@ -9,6 +9,7 @@ use headroom_allocator_core::{
     ids::FrameworkId,
     machine::State,
 };
+use headroom_jobs::engine::Viewer;
 use headroom_proto::v1;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
@@ -108,15 +109,20 @@ impl ViewScope {
     }
 }
 
+/// Whether the caller may learn the name of this owner of jobs, and what they hold.
+pub(crate) fn sees_user(viewer: &Viewer, user: &str) -> bool {
+    let may = |action| viewer.principal.may(action).is_ok();
+    user == viewer.name || may(Action::See) || may(Action::SeeOf(user))
+}
+
 impl Rights {
     /// Whether the caller may see names of others' programs.
     pub(crate) fn see_others(&self) -> bool {
         self.principal.may(Action::See).is_ok()
     }
 
-    /// Whether the caller may learn what this owner of jobs holds.
     pub(crate) fn may_see_user(&self, name: &str) -> bool {
-        self.see_others() || self.viewer("").name == name
+        sees_user(&self.viewer(""), name)
     }
 
     /// Leaves out what the caller may not see. Messages of others' tasks name programs and files.

@@ -3,6 +3,7 @@
 use crate::convert::{
     agent::Introduction,
     amounts::{amounts_out, limit_out, resources_out, thousandths, usage_out},
+    count,
     guard::guard_out,
     io::task_io_out,
     millis,
@@ -467,8 +468,4 @@ fn first_of(warnings: &mut Vec<String>, mut all: impl Iterator<Item = String>, w
         0 => {}
         rest => warnings.push(format!("{rest} more {what}")),
     }
-}
-
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }

@@ -1,8 +1,10 @@
 //! `GetUsageReport`, and the samples that the report is made of.
 
 use crate::{
+    access::rights::visibility::sees_user,
+    convert::count,
     driver::Driver,
-    jobs::queue::{self, Load, sees_user},
+    jobs::queue::{self, Load},
     state::{
         history::now_ms,
         lending_report::{
@@ -82,7 +84,7 @@ impl UsageSampler {
         });
         let mut users: Vec<_> = listed.map(|(user, totals)| usage_out(user, totals)).collect();
         users.sort_by(|one, other| other.held_cpu_seconds.total_cmp(&one.held_cpu_seconds));
-        let total_users = u32::try_from(users.len()).unwrap_or(u32::MAX);
+        let total_users = count(users.len());
         users.truncate(MAX_REPORT_USERS);
         let gaps = coverage.gaps.iter();
         Ok(v1::UsageReport {

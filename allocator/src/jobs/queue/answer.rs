@@ -1,9 +1,12 @@
 //! `GetQueue`: the queue as far as the caller may see it. The CLI, the web UI and `squeue` all show this answer.
 
 use super::{Entry, Load, entries, loads};
-use crate::convert::{
-    amounts::{amounts_out, usage_out},
-    millis, page_size,
+use crate::{
+    access::rights::visibility::sees_user,
+    convert::{
+        amounts::{amounts_out, usage_out},
+        count, millis, page_size,
+    },
 };
 use headroom_allocator_core::{
     authorize::Action,
@@ -67,12 +70,6 @@ pub(crate) fn answer(
         order: if request.with_order { order(state, &all, &listed) } else { Vec::new() },
         is_restricted,
     }
-}
-
-/// Whether the caller may see the name and the sums of this user.
-pub(crate) fn sees_user(viewer: &Viewer, user: &str) -> bool {
-    let may = |action| viewer.principal.may(action).is_ok();
-    user == viewer.name || may(Action::See) || may(Action::SeeOf(user))
 }
 
 fn is_visible(entry: &Entry<'_>, viewer: &Viewer) -> bool {
@@ -234,8 +231,4 @@ fn load_out(user: &str, load: &Load) -> v1::UserLoad {
         waiting: Some(amounts_out(load.waiting)),
         ..v1::UserLoad::default()
     }
-}
-
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }
