@@ -1,5 +1,6 @@
 //! Calls of the job API that several commands share. The allocator resolves names; this only asks.
 
+use headroom_client::is_unknown_call;
 use headroom_proto::v1::{
     GetJobRequest, GetJobResponse, JobRecord, JobSelector, JobState, ListJobTasksRequest,
     ListJobsRequest, TaskRecord,
@@ -109,8 +110,7 @@ pub(crate) async fn lookup(client: &Client, name: &str) -> Result<Lookup, Failur
     let failure = failure(client, "cannot find the job", &status, name);
     match status.code() {
         Code::FailedPrecondition => Ok(Lookup::OfOther(failure)),
-        // An older allocator refuses calls that it does not know to all but operators.
-        Code::NotFound | Code::Unimplemented | Code::PermissionDenied => Ok(Lookup::Unknown),
+        code if code == Code::NotFound || is_unknown_call(&status) => Ok(Lookup::Unknown),
         _ => Err(failure),
     }
 }

@@ -1,7 +1,7 @@
 //! The user that tasks run as if nobody chooses one.
 
+use headroom_client::is_unknown_call;
 use headroom_proto::v1::GetDefaultUserRequest;
-use tonic::Code;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
@@ -22,10 +22,7 @@ pub(crate) async fn default_user(client: &Client) -> Result<String, Failure> {
     }
     match client.operator().get_default_user(GetDefaultUserRequest { login: login.clone() }).await {
         Ok(answer) => Ok(answer.into_inner().user),
-        // An older allocator refuses calls that it does not know to all but operators.
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            Ok(login)
-        }
+        Err(status) if is_unknown_call(&status) => Ok(login),
         Err(status) => Err(client.failure("cannot choose a user", &status, Subject::Nothing)),
     }
 }

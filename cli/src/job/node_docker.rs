@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use headroom_client::is_unknown_call;
 use headroom_proto::v1::{
     AgentState, AskDockerRequest, DockerRequest, docker_reply, docker_request::Kind,
 };
@@ -75,9 +76,8 @@ async fn ask(client: &Client, request: Request) -> Result<Answer, Failure> {
             Err(status) => match status.code() {
                 Code::DeadlineExceeded | Code::ResourceExhausted => misses += 1,
                 Code::Unavailable => break,
-                // An older allocator refuses unknown calls to all but operators. Who may not use Docker hears so
-                // when the job is submitted.
-                Code::Unimplemented | Code::PermissionDenied => return Ok(Answer::Unsupported),
+                // Who may not use Docker hears so when the job is submitted.
+                _ if is_unknown_call(&status) => return Ok(Answer::Unsupported),
                 _ => {
                     return Err(client.failure(
                         "cannot ask a node's Docker",

@@ -1,9 +1,9 @@
 //! Where one job stands in the queue, for `why` and `inspect`.
 
+use headroom_client::is_unknown_call;
 use headroom_proto::v1::{Blocker, GetQueueRequest, QueueState, QueuedJob};
 use headroom_server::clock::since_1970;
 use serde::Serialize;
-use tonic::Code;
 
 use super::records::JobRecord;
 use crate::client::{Client, Subject, Translate as _};
@@ -40,12 +40,7 @@ impl Position {
         let request = GetQueueRequest { page_size: 1, estimates: 1, ..filter };
         let mut queue = match client.operator().get_queue(request).await {
             Ok(queue) => queue.into_inner(),
-            // An older allocator takes a call that it does not know for an operator's.
-            Err(status)
-                if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
-            {
-                return Ok(None);
-            }
+            Err(status) if is_unknown_call(&status) => return Ok(None),
             Err(status) => {
                 return Err(client.failure("cannot get the queue", &status, Subject::Nothing));
             }

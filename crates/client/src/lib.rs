@@ -13,6 +13,6 @@ mod session;
 
 pub use client::Client;
 pub use discovery::{Allocators, NoLeader, Stream};
-pub use error::{ClientError, is_transport};
+pub use error::{ClientError, is_transport, is_unknown_call};
 pub use fit::{take, with_resources};
 pub use session::{Events, Framework};

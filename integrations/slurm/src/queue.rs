@@ -1,9 +1,10 @@
 //! Where pending jobs stand in the allocator's queue.
 
 use crate::{cluster::Cluster, error::Error, syntax::job_id::JobId};
+use headroom_client::is_unknown_call;
 use headroom_proto::v1::{GetQueueRequest, QueueState};
 use std::collections::BTreeMap;
-use tonic::{Code, Response};
+use tonic::Response;
 
 /// The most that the allocator works out.
 const ESTIMATES: u32 = 50;
@@ -38,12 +39,7 @@ pub(crate) async fn positions(
     let ask = async |request: GetQueueRequest| {
         let call =
             cluster.call(async |client| match client.operator().get_queue(request.clone()).await {
-                // An older allocator has no queue, and takes a call that it does not know for an operator's.
-                Err(status)
-                    if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
-                {
-                    Ok(Response::new(Default::default()))
-                }
+                Err(status) if is_unknown_call(&status) => Ok(Response::new(Default::default())),
                 answer => answer,
             });
         call.await
