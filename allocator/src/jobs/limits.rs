@@ -1,6 +1,6 @@
 //! Applies an operator's limits to a job, at each submission, update and retry.
 
-use super::spec::{task_in, task_out, time_limit};
+use super::spec::{task_in, task_out, template, time_limit};
 use headroom_allocator_core::{
     machine::{Refusal, State},
     time::millis,
@@ -26,7 +26,7 @@ pub(super) fn apply(state: &State, job: &Summary, tasks: &mut [TaskSpec]) -> Res
             )));
         }
         let Some((allowed, scope)) = state.max_time(&job.owner, role) else { continue };
-        match time_limit(task) {
+        match time_limit(&template(task)) {
             Some(own) if own > allowed => {
                 return Err(Refusal::Invalid(format!(
                     "the job asks for a run time of {}, and the limit for {scope} is {}; ask for less with --max-time \

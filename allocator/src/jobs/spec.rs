@@ -457,8 +457,7 @@ pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
 
 /// The longest that a task runs by its own description. The runner of a Slurm job enforces `--time` itself, because time
 /// for which the job is frozen does not count.
-pub(super) fn time_limit(task: &TaskSpec) -> Option<Duration> {
-    let template = template(task);
+pub(super) fn time_limit(template: &v1::TaskInfo) -> Option<Duration> {
     let slurm_limit = template.labels.get("slurm").and_then(|label| {
         let summary: serde_json::Value = serde_json::from_str(label).ok()?;
         let minutes = summary["time_limit_min"].as_u64().filter(|minutes| *minutes > 0)?;
@@ -477,11 +476,13 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
     let is_attended = spec.awaits_client || spec.lease_ms.is_some();
     let is_batch = info.queue_priority.is_some() && spec.tasks.iter().all(|one| !one.always);
     let priority = summary.priority.saturating_mul(2).saturating_add(is_attended.into());
-    let time_limits: Option<Vec<_>> = spec.tasks.iter().map(time_limit).collect();
-    let leads_ms = spec.tasks.iter().filter_map(|one| Some(template(one).warning?.lead_ms));
+    let templates = spec.tasks.iter().map(template);
+    let (time_limits, leads_ms): (Vec<_>, Vec<_>) =
+        templates.map(|it| (time_limit(&it), it.warning.map_or(0, |it| it.lead_ms))).unzip();
+    let time_limits: Option<Vec<_>> = time_limits.into_iter().collect();
     let terms = TaskTerms {
         time_limit: time_limits.and_then(|all| all.into_iter().max()),
-        signal_lead: Duration::from_millis(leads_ms.max().unwrap_or(0)),
+        signal_lead: Duration::from_millis(leads_ms.into_iter().max().unwrap_or(0)),
         runs_once: spec.tasks.iter().any(|one| one.no_requeue),
         is_gang: spec.gang.is_some(),
     };
