@@ -97,8 +97,9 @@ impl Scenario {
             world.advance()?;
             let last =
                 world.agents.iter().find_map(|agent| agent.tasks.keys().next_back().copied());
-            if let Some(task) =
-                last.filter(|_| self.planted == Some(Planted::Restless) && world.now == SETTLED)
+            if self.planted == Some(Planted::Restless)
+                && world.now == SETTLED
+                && let Some(task) = last
             {
                 world.leader.decide(Command::Move(task)).map_err(Violation::refused)?;
             }
@@ -217,11 +218,11 @@ impl Scenario {
             .preempted
             .iter()
             .filter(|(task, _)| !self.kills_leader || run.old_tasks.contains(task));
-        match counted.nth(needed as usize).filter(|_| !self.owner_returns) {
-            Some((task, at)) => {
+        match counted.nth(needed as usize) {
+            Some((task, at)) if !self.owner_returns => {
                 Err(Violation::NeedlessPreemption { task: task.to_string(), at: *at })
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 }

@@ -23,7 +23,7 @@ impl State {
             };
             let may = agent.promises()
                 && self.may_have(Candidate { seat: slot, agent: at, revocable: false });
-            let Some(group) = group.filter(|_| may) else { return false };
+            let (Some(group), true) = (group, may) else { return false };
             let capacity = agent.total.amounts.minus(kept_for_others(agent, role));
             let tasks = groups.entry(group).or_default();
             *tasks += most_in(&requests, capacity).min(gang.per_agent.unwrap_or(needed).max(1));

@@ -122,8 +122,10 @@ impl State {
         if let (room, Some(limited)) = self.limit_leaves(members.seat, sum) {
             return Some((HeldBackBy::Total(limited), room));
         }
-        let has_quotas = self.roles.with_quota > 0 && !members.revocable;
-        let role = self.seats.at(members.seat).filter(|_| has_quotas)?.role;
+        if self.roles.with_quota == 0 || members.revocable {
+            return None;
+        }
+        let role = self.seats.at(members.seat)?.role;
         let (room, by) = self.roles.room(role, sum, self.spare());
         by.map(|by| (by, room))
     }

@@ -80,12 +80,9 @@ pub(crate) fn plan(state: &State, order: &Order, revocable: bool, cursor: &mut C
         return Plan::default();
     }
     let accounts = order.accounts();
-    let has_waited = |slot: &SeatSlot| {
-        let since = state.seats.at(*slot).and_then(|seat| seat.waiting_since);
-        since.is_some_and(|since| state.now.since(since) >= MIN_WAIT)
+    let first_seats = |account: &AccountSlot| {
+        order.seats_of(*account).take(MAX_SEATS_EXAMINED).find(|slot| has_waited(state, *slot))
     };
-    let first_seats =
-        |account: &AccountSlot| order.seats_of(*account).take(MAX_SEATS_EXAMINED).find(has_waited);
     let waiting: Vec<_> = accounts.iter().filter_map(|it| Some((*it, first_seats(it)?))).collect();
     if waiting.is_empty() {
         return Plan::default();
@@ -151,11 +148,17 @@ pub(crate) fn keep_preempted(planner: &mut Planner<'_>) {
     }
 }
 
+fn has_waited(state: &State, slot: SeatSlot) -> bool {
+    let since = state.seats.at(slot).and_then(|seat| seat.waiting_since);
+    since.is_some_and(|since| state.now.since(since) >= MIN_WAIT)
+}
+
 /// The demand of a seat that has waited, and takes what it is offered.
 fn claimant(state: &State, slot: SeatSlot) -> Option<Demand<'_>> {
-    let seat = state.seats.at(slot)?;
-    let has_waited = state.now.since(seat.waiting_since?) >= MIN_WAIT;
-    (has_waited && seat.answers.ignored == 0).then(|| Demand::of(state, slot, true))?
+    if !has_waited(state, slot) || state.seats.at(slot)?.answers.ignored > 0 {
+        return None;
+    }
+    Demand::of(state, slot, true)
 }
 
 /// Gives those below their fair share one task after the other, in turns. Then the others follow, the poorest first:
@@ -230,6 +233,7 @@ struct Candidate<'a> {
 fn reserve(planner: &mut Planner<'_>, order: &Order, accounts: &[AccountSlot], revocable: bool) {
     let state = planner.state;
     let largest = planner.nodes.iter().fold(Amounts::ZERO, |most, node| most.max(node.capacity));
+    // Cheaper than `Demand::is_possible`, which would look at each node for each user.
     let possible = |slot: SeatSlot| {
         let demand = Demand::of(state, slot, revocable)?;
         let may_fit = demand.each.fits_in(largest) || !state.agents.keeping().is_empty();
