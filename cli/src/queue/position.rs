@@ -70,6 +70,9 @@ impl Position {
         if !job.in_the_way.is_empty() {
             let blockers: Vec<_> = job.in_the_way.iter().map(blocker).collect();
             fields.push(("in the way", blockers.join("; ")));
+            if !job.reason.is_empty() {
+                fields.push(("note", job.reason.clone()));
+            }
         }
         let start = match job.estimated_start_ms {
             Some(at_ms) => {

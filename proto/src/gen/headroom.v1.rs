@@ -2398,7 +2398,7 @@ pub struct QueuedJob {
     pub waited_ms: u64,
     #[prost(enumeration = "QueueState", tag = "13")]
     pub state: i32,
-    /// A sentence. Empty while it only waits for resources.
+    /// A sentence. Empty while it only waits for its turn.
     #[prost(string, tag = "14")]
     pub reason: ::prost::alloc::string::String,
     /// When its next task is expected to start, in milliseconds since 1970 (UTC). Unset: not asked for, or nobody knows.

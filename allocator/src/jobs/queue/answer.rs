@@ -29,6 +29,8 @@ const MAX_ESTIMATES: usize = 50;
 const MAX_NAMES: usize = 10;
 /// A reason names each job that its job waits for.
 const MAX_REASON_CHARS: usize = 300;
+const NO_PREEMPTION: &str = "nothing is preempted for it, because that would leave a user with too small a share, or \
+     lose too much work";
 
 pub(crate) fn answer(
     state: &State,
@@ -136,7 +138,8 @@ fn add_estimates(
     }
     let ids: Vec<_> = requesting.iter().map(|entry| entry.framework.id).collect();
     for ((entry, row), outlook) in requesting.iter().zip(rows).zip(state.outlooks(now.time, &ids)) {
-        let Some(Outlook { start_in, plan, nodes, in_the_way }) = outlook else {
+        let Some(Outlook { start_in, plan, nodes, in_the_way, is_preemption_refused }) = outlook
+        else {
             // A limit holds it back, or no node could run it now.
             let mut why = state.why_framework(now.time, entry.framework);
             if viewer.principal.may(Action::See).is_err() {
@@ -156,6 +159,9 @@ fn add_estimates(
         row.estimated_start_ms = start_in.map(|wait| now.unix_ms.saturating_add(millis(wait)));
         row.nodes = nodes.into_iter().take(MAX_NAMES).collect();
         row.in_the_way = blockers(in_the_way, viewer);
+        if is_preemption_refused {
+            NO_PREEMPTION.clone_into(&mut row.reason);
+        }
     }
 }
 

@@ -77,6 +77,8 @@ pub struct Outlook {
     pub nodes: Vec<String>,
     /// The user who holds most comes first.
     pub in_the_way: Vec<Blocker>,
+    /// It has less than its fair share and one of them has more, but the rules allow no preemption.
+    pub is_preemption_refused: bool,
 }
 
 /// One kind of resource.
@@ -256,6 +258,7 @@ impl Forecast<'_> {
                 plan: Plan::Preempts,
                 nodes: hostnames(state, reserved.keys().copied()),
                 in_the_way: blockers(state, killed),
+                is_preemption_refused: false,
             });
         }
         let may = |at: usize| reserved.is_empty() || reserved.contains_key(&self.nodes[at].agent);
@@ -266,7 +269,8 @@ impl Forecast<'_> {
             start_in: None,
             plan: if reserved.is_empty() { Plan::Waits } else { Plan::Reserved },
             nodes: hostnames(state, wait.slots.iter().map(|it| self.nodes[it.node].agent)),
-            in_the_way: blockers(state, awaited),
+            in_the_way: blockers(state, awaited.clone()),
+            is_preemption_refused: is_known && self.is_preemption_refused(demand, awaited),
         };
         let earlier_victims = self.planner.victims.len();
         if is_known && let Some(left) = self.until_preemption(now, demand) {
@@ -283,6 +287,21 @@ impl Forecast<'_> {
                 self.start(demand, &wait).map(|start| start.since(now).max(stopping));
         }
         Some(outlook)
+    }
+
+    fn is_preemption_refused<'o>(
+        &self,
+        demand: &Demand<'_>,
+        mut awaited: impl Iterator<Item = &'o Occupant>,
+    ) -> bool {
+        let Planner { state, shares, .. } = &self.planner;
+        let own = demand.seat.account;
+        let would_fail = |claim| !self.planner.clone().preempt(demand, claim, f64::INFINITY);
+        demand.revocable
+            && schedule::may_preempt(state)
+            && shares.falls_short(own, shares.of_kind(own))
+            && awaited.any(|it| shares.exceeds(it.account, shares.of_kind(it.account)))
+            && self.planner.fair_claim(demand).is_some_and(would_fail)
     }
 
     /// For how much longer a demand has to wait before tasks are preempted for it, if they will be.

@@ -150,6 +150,19 @@ fn the_outlook_names_the_coming_victim() {
 }
 
 #[test]
+fn the_outlook_says_that_a_task_above_its_share_is_not_preempted() {
+    for (cpus, is_refused) in [(6, true), (1, false)] {
+        let mut cluster = Cluster::new(&[6], true);
+        cluster.submit("ann", 0, Job { cpus, ..endless("a", 6) });
+        let waiting = cluster.submit("bob", 0, endless("b", 1));
+        let outlook = cluster.machine.state().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
+        assert_eq!(outlook.is_preemption_refused, is_refused);
+        cluster.run_for(AFTER_MIN_WAIT_S);
+        assert_eq!(cluster.killed.is_empty(), is_refused);
+    }
+}
+
+#[test]
 fn there_is_no_estimate_behind_a_task_without_a_time_limit() {
     let mut cluster = Cluster::with_cpus(1);
     cluster.submit("ann", 0, endless("a", 1));

@@ -41,6 +41,17 @@ fn a_victim_saves_its_work_for_a_user_below_their_share_and_uses_no_retry() {
     assert_eq!(ann.out("headroom logs --all-attempts older | grep -c ready"), "1");
 }
 
+#[test]
+fn why_says_that_a_task_above_its_users_share_is_not_preempted() {
+    let node = NodeSize { cpus: 64, memory_gib: 64 };
+    let Some(cluster) = ReferenceCluster::with_nodes(&[node], "lent_max_cpus = 2") else { return };
+    let [ann, bob] = ["ann", "bob"].map(|user| cluster.laptop.shell(user));
+    ann.out("headroom run --queue -n whole -c 2 sleep 600");
+    until_running(ann, "whole", 1);
+    bob.out("headroom run --queue -n small -c 1 true");
+    bob.until("{ headroom why small || true; } | grep 'note: nothing is preempted for it'");
+}
+
 fn department() -> Option<ReferenceCluster> {
     let sizes = DEPARTMENT_CPUS.map(|cpus| NodeSize { cpus, memory_gib: 128 });
     let cluster = ReferenceCluster::with_nodes(&sizes, "")?;
