@@ -3,7 +3,7 @@
 mod answer;
 mod users;
 
-pub(crate) use answer::answer;
+pub(crate) use answer::{answer, sees_user};
 pub(crate) use users::{Load, loads};
 
 use headroom_allocator_core::{

@@ -2,14 +2,13 @@
 //! and amounts, or nothing.
 
 use super::{Rights, owners};
-use crate::driver::Driver;
+use crate::{driver::Driver, jobs::queue::sees_user};
 use headroom_allocator_core::{
     acls::Act,
     authorize::{Action, Object, Principal},
     ids::FrameworkId,
     machine::State,
 };
-use headroom_jobs::engine::Viewer;
 use headroom_proto::v1;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
@@ -107,12 +106,6 @@ impl ViewScope {
     fn is_whole_id(&self, framework: &str) -> bool {
         framework.parse().is_ok_and(|id| self.is_whole(id))
     }
-}
-
-/// Whether the caller may learn the name of this owner of jobs, and what they hold.
-pub(crate) fn sees_user(viewer: &Viewer, user: &str) -> bool {
-    let may = |action| viewer.principal.may(action).is_ok();
-    user == viewer.name || may(Action::See) || may(Action::SeeOf(user))
 }
 
 impl Rights {

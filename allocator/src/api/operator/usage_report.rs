@@ -1,10 +1,9 @@
 //! `GetUsageReport`, and the samples that the report is made of.
 
 use crate::{
-    access::rights::visibility::sees_user,
     convert::count,
     driver::Driver,
-    jobs::queue::{self, Load},
+    jobs::queue::{self, Load, sees_user},
     state::{
         history::now_ms,
         lending_report::{

@@ -1,12 +1,9 @@
 //! `GetQueue`: the queue as far as the caller may see it. The CLI, the web UI and `squeue` all show this answer.
 
 use super::{Entry, Load, entries, loads};
-use crate::{
-    access::rights::visibility::sees_user,
-    convert::{
-        amounts::{amounts_out, usage_out},
-        count, millis, page_size,
-    },
+use crate::convert::{
+    amounts::{amounts_out, usage_out},
+    count, millis, page_size,
 };
 use headroom_allocator_core::{
     authorize::Action,
@@ -72,6 +69,12 @@ pub(crate) fn answer(
         order: if request.with_order { order(state, &all, &listed) } else { Vec::new() },
         is_restricted,
     }
+}
+
+/// Whether the caller may learn the name of this owner of jobs, and what they hold.
+pub(crate) fn sees_user(viewer: &Viewer, user: &str) -> bool {
+    let may = |action| viewer.principal.may(action).is_ok();
+    user == viewer.name || may(Action::See) || may(Action::SeeOf(user))
 }
 
 fn is_visible(entry: &Entry<'_>, viewer: &Viewer) -> bool {
