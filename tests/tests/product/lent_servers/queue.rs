@@ -17,7 +17,8 @@ fn users_see_shares_positions_and_usage() {
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     cluster.allocator_settings = "lending.fair_preemption = false".into();
     cluster.start_allocator();
-    cluster.join(0, "");
+    // On an idle machine, a third task of the array would fit.
+    cluster.join(0, "lent_max_cpus = 50");
     let [ann, bob, cat] = ["ann", "bob", "cat"].map(|user| cluster.login.shell(user));
     ann.out("headroom run --queue -n sweep --array 1-500 -c 20 --max-time 1h -- sleep 987");
     ann.until("headroom queue --json | grep '\"running_tasks\":2,'");
