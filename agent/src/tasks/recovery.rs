@@ -84,6 +84,7 @@ impl TaskManager {
         self.apply(Input::Adopt(Box::new(task)));
         if is_running {
             self.measure(handle);
+            self.resume_warning(handle);
         }
         Ok(())
     }

@@ -81,6 +81,19 @@ impl TaskManager {
         self.report_signal(handle);
     }
 
+    /// The earlier agent may have died between storing a kill and sending its signal.
+    pub(super) fn resume_warning(&self, handle: u64) {
+        let kill = self.tasks.get(handle).and_then(|task| task.kill.as_ref());
+        if kill.is_none_or(|kill| kill.warned_until_unix_ms.is_none()) {
+            return;
+        }
+        if self.containers.get(&handle).is_some_and(was_sent) {
+            self.report_signal(handle);
+        } else {
+            self.warn(handle);
+        }
+    }
+
     /// Has the meter leave a starved task the CPU time to handle its signal.
     pub(super) fn report_signal(&self, handle: u64) {
         let _ = self.outputs.meter.try_send(meter::Message::Signalled(handle));

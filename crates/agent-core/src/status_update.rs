@@ -77,6 +77,9 @@ pub struct Kill {
     /// The task first gets its warning signal, and this much time to exit, in milliseconds. 0: it gets none.
     #[serde(default)]
     pub warning_ms: u64,
+    /// When that time is over, in milliseconds since 1970, so that the next agent leaves the task the rest of it.
+    #[serde(default)]
+    pub warned_until_unix_ms: Option<u64>,
     /// Whether the task is lost by that, so that its framework starts it again.
     #[serde(default)]
     pub is_loss: bool,
@@ -94,6 +97,7 @@ impl Kill {
             why: why.to_owned(),
             grace_ms: None,
             warning_ms: 0,
+            warned_until_unix_ms: None,
             is_loss: false,
             cause: None,
         }

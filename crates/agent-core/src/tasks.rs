@@ -115,7 +115,7 @@ impl Tasks {
             Input::Unsent(handle) => self.unsent(handle),
             Input::Unlinked => self.is_linked = false,
             Input::Linked => self.linked(turn),
-            Input::Adopt(task) => self.enter(*task),
+            Input::Adopt(task) => self.adopt(turn, *task),
             Input::Recovered => self.recovered(turn),
             Input::Tick => self.tick(turn),
         }

@@ -3,8 +3,18 @@
 use super::{Tasks, Turn};
 use crate::task::{Place, Task};
 use headroom_allocator_core::tasks::TaskState;
+use std::time::Duration;
 
 impl Tasks {
+    /// A task that was warned keeps the rest of its time: at most all of it, if the clock was set back.
+    pub(super) fn adopt(&mut self, turn: &Turn<'_>, mut task: Task) {
+        task.warned_until = task.kill.as_ref().and_then(|kill| {
+            let left_ms = kill.warned_until_unix_ms?.saturating_sub(turn.now.unix_ms);
+            Some(turn.now.time + Duration::from_millis(left_ms.min(kill.warning_ms)))
+        });
+        self.enter(task);
+    }
+
     /// All tasks of the earlier agent are in the table. It may have died between any two steps, so each
     /// step that follows from their states is taken again.
     pub(super) fn recovered(&mut self, turn: &mut Turn<'_>) {

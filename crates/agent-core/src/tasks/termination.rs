@@ -6,7 +6,10 @@ use crate::{
     status_update::{Checked, Kill, StatusUpdate},
     task::{KillRequest, Place, Task},
 };
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use headroom_allocator_core::{
+    tasks::{Reason, TaskState},
+    time::millis,
+};
 use std::time::Duration;
 
 /// Why lent tasks end when lending is switched off on the node itself.
@@ -63,7 +66,12 @@ impl Tasks {
             task.warned_until = Some(until);
             turn.act(Action::Warn(handle));
         }
-        task.warned_until.is_some()
+        let Some(until) = task.warned_until else { return false };
+        if let Some(kill) = &mut task.kill {
+            let left_ms = millis(until.since(turn.now.time));
+            kill.warned_until_unix_ms = Some(turn.now.unix_ms.saturating_add(left_ms));
+        }
+        true
     }
 
     /// Has a container's supervisor end it. Another call can only shorten the grace period.

@@ -11,8 +11,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 const TIMEOUT_S: u64 = 60;
 
-/// One task, and the time in seconds.
-struct Agent(Tasks, u64);
+/// One task, the time in seconds, and the date at its zero.
+struct Agent(Tasks, u64, u64);
 
 impl Agent {
     /// Starts a task with a grace period of 5 s.
@@ -20,7 +20,7 @@ impl Agent {
         let order = StoredOrder { handle: 1, ..StoredOrder::default() };
         let mut task = Task::new(order, "f".into(), "t".into(), place);
         task.grace_ms = Some(5_000);
-        let mut agent = Self(Tasks::new(Duration::from_secs(TIMEOUT_S)), 0);
+        let mut agent = Self(Tasks::new(Duration::from_secs(TIMEOUT_S)), 0, 1_000_000);
         agent.apply(Input::Launch(Box::new(task)));
         agent.apply(Input::Launched(1, "c".into()));
         agent
@@ -29,8 +29,19 @@ impl Agent {
     fn apply(&mut self, input: Input) -> Vec<Action> {
         let mut actions = Vec::new();
         let time = Time::ZERO + Duration::from_secs(self.1);
-        self.0.apply(Now { time, unix_ms: 0 }, input, &mut actions);
+        self.0.apply(Now { time, unix_ms: (self.2 + self.1) * 1_000 }, input, &mut actions);
         actions
+    }
+
+    /// The next agent, by whose date so many seconds have passed.
+    fn restarted(&self, seconds: i64) -> Self {
+        let kill = self.0.get(1).unwrap().kill.clone();
+        let order = StoredOrder { handle: 1, ..StoredOrder::default() };
+        let task = Task::new(order, "f".into(), "t".into(), Place::Alone);
+        let date_s = (self.2 + self.1).saturating_add_signed(seconds);
+        let mut next = Self(Tasks::new(Duration::from_secs(TIMEOUT_S)), 0, date_s);
+        next.apply(Input::Adopt(Box::new(task.recovered("c".into(), None, kill))));
+        next
     }
 
     /// Whether the agent ends the task after this many seconds, and within which grace period.
@@ -76,6 +87,25 @@ fn a_reclaim_or_a_drain_cuts_the_warning_of_a_move_short() {
         assert_eq!(agent.ends_after(300), None);
         agent.apply(Input::Kill(1, second));
         assert!(agent.ends_after(seconds).is_some());
+    }
+}
+
+#[test]
+fn a_warned_task_keeps_the_rest_of_its_lead_when_the_agent_restarts() {
+    let kill = Kill { warning_ms: 60_000, ..Kill::new(Reason::Preempted, "") };
+    let mut first = Agent::with(Place::Alone);
+    first.apply(Input::Started(1));
+    first.apply(Input::Kill(1, kill.clone()));
+    assert_eq!(first.ends_after(10), None);
+    for (away_s, left_s) in [(20, 30), (-3_600, 60), (3_600, 0)] {
+        let mut next = first.restarted(away_s);
+        // The allocator repeats its order.
+        for input in [Input::Kill(1, kill.clone()), Input::Recovered] {
+            let actions = next.apply(input);
+            assert!(matches!(actions[..], [Action::StoreKill(1)]), "{actions:?}");
+        }
+        let waited_s = (0..=60).position(|second| next.ends_after(second.min(1)).is_some());
+        assert_eq!(waited_s, Some(left_s));
     }
 }
 

@@ -94,6 +94,23 @@ fn exit_code_85_asks_for_a_restart_and_a_signal_warns() {
 }
 
 #[test]
+fn a_restart_of_the_agent_leaves_a_task_its_lead() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "headroom run --queue -n slow --signal USR1@1h sh -c 'trap \"echo warned\" USR1; trap \"echo killed\" TERM
+        echo ready; while :; do sleep 0.1 & wait; done'",
+    );
+    ann.until("headroom logs slow | grep ready");
+    cluster.operator().out("headroom drain node1");
+    ann.until("headroom logs slow | grep warned");
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
+    ann.until("headroom logs slow");
+    assert_eq!(ann.out("sleep 3; headroom logs slow | xargs"), "ready warned");
+}
+
+#[test]
 fn a_checkpoint_that_is_torn_or_damaged_gives_way_to_the_one_before() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
