@@ -220,7 +220,7 @@ impl State {
                     if demand.repeats > 1 {
                         has_array.insert(seat.account);
                     }
-                    forecast.next(now, &demand, is_known)
+                    forecast.next(now, &demand, is_known, asked.is_some())
                 },
             );
             let best = outlooks
@@ -243,7 +243,13 @@ struct Forecast<'a> {
 }
 
 impl Forecast<'_> {
-    fn next(&mut self, now: Time, demand: &Demand<'_>, is_known: bool) -> Option<Outlook> {
+    fn next(
+        &mut self,
+        now: Time,
+        demand: &Demand<'_>,
+        is_known: bool,
+        is_asked: bool,
+    ) -> Option<Outlook> {
         let state = self.planner.state;
         let reserved: BTreeMap<_, _> = state
             .backfill
@@ -270,10 +276,18 @@ impl Forecast<'_> {
             plan: if reserved.is_empty() { Plan::Waits } else { Plan::Reserved },
             nodes: hostnames(state, wait.slots.iter().map(|it| self.nodes[it.node].agent)),
             in_the_way: blockers(state, awaited.clone()),
-            is_preemption_refused: is_known && self.is_preemption_refused(demand, awaited),
+            is_preemption_refused: false,
         };
+        if !is_known {
+            return Some(outlook);
+        }
+        let since = demand.seat.waiting_since;
+        let left = since.map_or(Duration::ZERO, |since| (since + MIN_WAIT).since(now));
+        let is_unfair = is_asked && self.is_unfair(demand, awaited);
         let earlier_victims = self.planner.victims.len();
-        if is_known && let Some(left) = self.until_preemption(now, demand) {
+        let preempts = (is_unfair || !left.is_zero()).then(|| self.try_preempt(demand)).flatten();
+        outlook.is_preemption_refused = is_unfair && preempts == Some(false);
+        if preempts == Some(true) && !left.is_zero() {
             let victims = &self.planner.victims[earlier_victims..];
             let is_victim = |it: &&Occupant| it.task.is_some_and(|task| victims.contains(&task));
             let nodes =
@@ -282,37 +296,33 @@ impl Forecast<'_> {
             let preempted = nodes.flat_map(|node| &node.occupants).filter(is_victim);
             outlook.start_in = Some(left + stop_time(preempted.clone()));
             outlook.in_the_way = blockers(state, preempted);
-        } else if is_known {
+        } else {
             outlook.start_in =
                 self.start(demand, &wait).map(|start| start.since(now).max(stopping));
         }
         Some(outlook)
     }
 
-    fn is_preemption_refused<'o>(
+    /// Whether a demand's user is below their fair share, and waits for somebody above theirs.
+    fn is_unfair<'o>(
         &self,
         demand: &Demand<'_>,
         mut awaited: impl Iterator<Item = &'o Occupant>,
     ) -> bool {
-        let Planner { state, shares, .. } = &self.planner;
+        let shares = &self.planner.shares;
         let own = demand.seat.account;
-        let would_fail = |claim| !self.planner.clone().preempt(demand, claim, f64::INFINITY);
-        demand.revocable
-            && schedule::may_preempt(state)
-            && shares.falls_short(own, shares.of_kind(own))
+        shares.falls_short(own, shares.of_kind(own))
             && awaited.any(|it| shares.exceeds(it.account, shares.of_kind(it.account)))
-            && self.planner.fair_claim(demand).is_some_and(would_fail)
     }
 
-    /// For how much longer a demand has to wait before tasks are preempted for it, if they will be.
-    fn until_preemption(&mut self, now: Time, demand: &Demand<'_>) -> Option<Duration> {
-        let left = (demand.seat.waiting_since? + MIN_WAIT).since(now);
-        let may = demand.revocable && schedule::may_preempt(self.planner.state) && !left.is_zero();
+    /// Preempts tasks for a demand on paper, and returns whether the rules allow that. `None`: no search was made.
+    fn try_preempt(&mut self, demand: &Demand<'_>) -> Option<bool> {
+        let may = demand.revocable && schedule::may_preempt(self.planner.state);
         if !may || self.planner.effort >= schedule::MAX_EFFORT {
             return None;
         }
         let claim = self.planner.fair_claim(demand)?;
-        self.planner.preempt(demand, claim, f64::INFINITY).then_some(left)
+        Some(self.planner.preempt(demand, claim, f64::INFINITY))
     }
 
     /// Puts a demand in the place of the tasks that it waits for. Returns its start, if that is known.

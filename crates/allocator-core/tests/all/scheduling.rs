@@ -150,6 +150,16 @@ fn the_outlook_names_the_coming_victim() {
 }
 
 #[test]
+fn the_search_for_refused_preemptions_is_bounded() {
+    let mut cluster = Cluster::new(&[6; 100], true);
+    let submit = |at| cluster.submit(&format!("user{at}"), 0, Job { cpus: 6, ..endless("a", 1) });
+    let waiting: Vec<_> = (0..200).map(submit).skip(100).collect();
+    let outlooks = cluster.machine.state().outlooks(cluster.now, &waiting);
+    let is_refused = |at: usize| outlooks[at].as_ref().unwrap().is_preemption_refused;
+    assert_eq!([0, 99].map(is_refused), [true, false]);
+}
+
+#[test]
 fn the_outlook_says_that_a_task_above_its_share_is_not_preempted() {
     for (cpus, is_refused) in [(6, true), (1, false)] {
         let mut cluster = Cluster::new(&[6], true);
