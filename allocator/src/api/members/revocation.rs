@@ -3,6 +3,7 @@
 use super::AccessService;
 use crate::access::now_s;
 use crate::convert::access::{credential_id, guest_name, members_out};
+use crate::convert::count;
 use headroom_allocator_core::access::{Access, AccessChange, Credential, Guest, Holder};
 use headroom_proto::v1;
 use headroom_server::log::AUDIT;
@@ -32,7 +33,7 @@ impl AccessService {
         }
         let access = self.driver.access();
         let Selection { revoked, is_principal, kept } = select(&access, name, now_s())?;
-        let credentials = u32::try_from(revoked.len()).unwrap_or(u32::MAX);
+        let credentials = count(revoked.len());
         let fingerprints = revoked.iter().map(|(fingerprint, _)| (*fingerprint).clone());
         self.change(AccessChange::Expel(fingerprints.collect())).await?;
         if is_principal && access.grants.contains_key(name) {

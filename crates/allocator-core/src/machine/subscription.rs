@@ -16,7 +16,7 @@ use crate::{
         record::{Record, is_same_framework},
         reply::{Refusal, Reply},
         seat::SeatSlot,
-        tasks::{Kill, Reason, TaskState, TaskStatus},
+        tasks::{Reason, TaskStatus},
         wants::{MAX_WANTED, Wanted},
     },
 };
@@ -235,11 +235,8 @@ impl Machine {
         // Its agent may have named its exit in an earlier update. Then the last one is still to come, with the result.
         if task.unacknowledged.as_ref().is_some_and(|last| last.state.is_terminal()) {
             self.forget(handle, effects);
-        } else if !task.state.is_terminal() {
-            let kill = Kill { grace: None, reason, at: self.state.now };
-            task.state = TaskState::Killing;
-            task.kill = Some(kill.into());
-            effects.push(Effect::Agent(task.agent, kill.order(handle)));
+        } else {
+            self.end_task(handle, None, reason, effects);
         }
     }
 
