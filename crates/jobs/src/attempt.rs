@@ -8,7 +8,7 @@ use headroom_allocator_core::{
     tasks::{Reason, TaskState},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
 /// Attempts in one record. The last record is written again for each exit.
 const SEGMENT: usize = 32;
@@ -210,11 +210,16 @@ impl Attempts {
 
     /// Returns false if it is known already. What a node reports late replaces the assumption that it was lost.
     pub(crate) fn add(&mut self, attempt: Attempt) -> bool {
-        let number = match attempt.handle.and_then(|handle| self.find(&attempt.task_id, handle)) {
-            None => {
-                self.push(Attempt { earlier_starts: self.starts_of(&attempt.task_id), ..attempt })
-            }
-            Some(number) => {
+        let next = self.first + self.recent.len();
+        // Most tasks have one attempt. One search is enough for them.
+        let number =
+            if let Entry::Vacant(numbers) = self.by_task.entry(attempt.task_id.as_str().into()) {
+                numbers.insert(vec![next]);
+                self.append(Attempt { earlier_starts: 0, ..attempt });
+                next
+            } else if let Some(number) =
+                attempt.handle.and_then(|handle| self.find(&attempt.task_id, handle))
+            {
                 let Some(known) = self.get_mut(number) else { return false };
                 if known.state != TaskState::Lost || attempt.state == TaskState::Lost {
                     return false;
@@ -222,8 +227,10 @@ impl Attempts {
                 let started_ms = known.started_ms.or(attempt.started_ms);
                 *known = Attempt { started_ms, earlier_starts: known.earlier_starts, ..attempt };
                 number
-            }
-        };
+            } else {
+                self.push(Attempt { earlier_starts: self.starts_of(&attempt.task_id), ..attempt });
+                next
+            };
         self.unsaved.insert(number / SEGMENT);
         self.added.push(number);
         true
@@ -266,13 +273,16 @@ impl Attempts {
         }
     }
 
-    fn push(&mut self, attempt: Attempt) -> usize {
+    fn push(&mut self, attempt: Attempt) {
         let number = self.first + self.recent.len();
         self.by_task.entry(attempt.task_id.as_str().into()).or_default().push(number);
+        self.append(attempt);
+    }
+
+    fn append(&mut self, attempt: Attempt) {
         // Most jobs have one attempt, and there are 20,000 of them.
         self.recent.reserve_exact(usize::from(self.recent.is_empty()));
         self.recent.push_back(attempt);
-        number
     }
 
     fn find(&self, task_id: &str, handle: TaskHandle) -> Option<usize> {
