@@ -21,11 +21,21 @@ const RULES: &str = r#"{"permissive": false,
     "register_frameworks": [{"principals": {"values": ["marathon"]}, "roles": {"values": ["web/%"]}}],
     "run_tasks": [{"principals": {"values": ["marathon"]}, "users": {"values": ["nobody"]}}],
     "update_weights": [{"principals": {"values": ["ops"]}, "roles": {"values": ["web/a"]}}],
-    "view_tasks": [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}],
-    "view_frameworks": [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}}]}"#;
+    "view_tasks": [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
+        {"principals": {"values": ["marathon"]}, "users": {"values": ["ann"]}}],
+    "view_frameworks": [{"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
+        {"principals": {"values": ["marathon"]}, "users": {"values": ["ann"]}}]}"#;
 
 fn basic(name: &str, secret: &str) -> String {
     format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{name}:{secret}")))
+}
+
+fn as_marathon<T>(message: T) -> Request<T> {
+    let header = basic("marathon", "wins");
+    let secret = header.trim().strip_prefix("Authorization: ").unwrap();
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("authorization", secret.parse().unwrap());
+    request
 }
 
 fn info(role: &str) -> Value {
@@ -136,6 +146,24 @@ async fn answers_show_each_caller_what_it_may_see() {
 }
 
 #[tokio::test]
+async fn the_limit_of_a_user_is_shown_to_who_may_see_their_jobs() {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, _) = serve(&dir).await;
+    let mut limits = v1::limits_client::LimitsClient::new(server.channel.clone());
+    let scope = |name: &str| {
+        Some(v1::LimitScope { scope: Some(v1::limit_scope::Scope::User(name.into())) })
+    };
+    for name in ["ann", "bob", "marathon"] {
+        let values = Some(v1::LimitValues { max_jobs: Some(3), ..Default::default() });
+        limits.set_limit(v1::SetLimitRequest { scope: scope(name), values }).await.unwrap();
+    }
+    let listed = limits.list_limits(as_marathon(v1::ListLimitsRequest {})).await.unwrap();
+    let scopes: Vec<_> = listed.into_inner().limits.into_iter().map(|it| it.scope).collect();
+    assert_eq!(scopes, [scope("ann"), scope("marathon")]);
+    server.running.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_right_of_the_settings_counts_until_an_operator_changes_it() {
     let dir = tempfile::tempdir().unwrap();
     let grant = GrantConfig { viewer: true, ..GrantConfig::default() };
@@ -173,12 +201,8 @@ async fn a_job_needs_the_rights_of_its_launches() {
             user: "nobody".to_owned(),
             ..jobs::framework(jobs::job(vec![task]))
         };
-        let mut request =
-            Request::new(v1::SubscribeRequest { framework: Some(framework), ..Default::default() });
-        let secret = basic("marathon", "wins");
-        let secret = secret.trim().strip_prefix("Authorization: ").unwrap();
-        request.metadata_mut().insert("authorization", secret.parse().unwrap());
-        server.scheduler().subscribe(request).await.err()
+        let request = v1::SubscribeRequest { framework: Some(framework), ..Default::default() };
+        server.scheduler().subscribe(as_marathon(request)).await.err()
     };
     let root = refusal("root").await.unwrap();
     assert_eq!(root.code(), Code::PermissionDenied, "{root}");
