@@ -211,18 +211,19 @@ impl History {
     }
 
     fn write_down(&self, ended: &EndedTask, is_job: bool, now_ms: u64) {
-        if self.past.is_none() && self.lending.is_none() {
+        let past = self.past.as_ref().filter(|_| !is_job);
+        let lending = self.lending.as_ref().filter(|_| ended.task.revocable);
+        if past.is_none() && lending.is_none() {
             return;
         }
         let mut removed = self.ended_frameworks.iter().rev();
         let removed = removed.find(|known| known.id == ended.task.framework);
         let removed = removed.map(|removed| &*removed.known.info);
         let row = archived::describe(ended, removed, &self.task_history(ended.task.handle), now_ms);
-        if let (Some(lending), Some(reading)) = (&self.lending, archived::last_reading(ended, &row))
-        {
+        if let (Some(lending), Some(reading)) = (lending, archived::last_reading(ended, &row)) {
             lending.add(vec![reading]);
         }
-        if let Some(past) = self.past.as_ref().filter(|_| !is_job) {
+        if let Some(past) = past {
             past.add(row);
         }
     }
