@@ -166,6 +166,7 @@ impl Cluster {
                 reserved: Default::default(),
                 revocable: false,
                 shared_gpu: None,
+                age: Duration::ZERO,
                 state: TaskState::Running,
                 kind: Default::default(),
             });

@@ -1,7 +1,7 @@
 //! The agent's tasks in its hello.
 
 use super::TaskManager;
-use crate::{runtime::containers::Container, tasks::order};
+use crate::{runtime::containers::Container, sys::clock::unix_ms, tasks::order};
 use headroom_agent_core::task::Place;
 use headroom_proto::v1::{self as wire, held_task::Kind};
 use prost::Message as _;
@@ -22,6 +22,7 @@ impl TaskManager {
             };
             let newest_status = self.newest_status(task).filter(|it| fits(it.encoded_len()));
             let about = Some(task.order.about_bytes()).filter(|about| fits(about.len()));
+            let since_unix_ms = container.and_then(Container::created_unix_ms);
             wire::HeldTask {
                 handle: task.handle(),
                 framework_id: task.framework.clone(),
@@ -34,7 +35,8 @@ impl TaskManager {
                 reserved: headroom_server::wire::parts_out(&task.order.reserved),
                 shared_gpu: task.order.shared_gpu,
                 gpus: container.map(|it| it.spec().gpus.clone()).unwrap_or_default(),
-                since_unix_ms: container.and_then(Container::created_unix_ms).unwrap_or_default(),
+                since_unix_ms: since_unix_ms.unwrap_or_default(),
+                age_ms: since_unix_ms.map_or(0, |since| unix_ms().saturating_sub(since)),
                 kind: match task.place {
                     Place::Alone => None,
                     Place::Executor => Some(Kind::IsExecutor(true)),

@@ -218,6 +218,7 @@ fn held_in(at: usize, held: v1::HeldTask) -> Result<HeldTask, Wrong> {
             _ => TaskKind::Alone,
         },
         state: task::state_in(&field("state"), held.state)?,
+        age: Duration::from_millis(held.age_ms),
     })
 }
 

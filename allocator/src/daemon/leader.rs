@@ -109,7 +109,7 @@ pub(crate) async fn lead(
 ) -> Result<Running, ServeError> {
     let seeds = seeds(config)?;
     let Begun { store, epoch, records } = begun;
-    let mut machine = Machine::new(config.settings(), epoch);
+    let mut machine = Machine::new(config.settings(), epoch).started_at(now_ms());
     let opener = Opener::new(config, epoch, &records);
     let epoch = epoch.number;
     info!(epoch, records = records.len(), registry = config.registry_name(), "loaded the registry");

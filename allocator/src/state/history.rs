@@ -244,7 +244,7 @@ impl History {
             | Record::LostAgent(..)
             | Record::Removing(..)
             | Record::Standing(..)
-            | Record::Limit(..)
+            | Record::Limit { .. }
             | Record::Lending(..)
             | Record::Maintenance(..)
             | Record::Removed(_)

@@ -99,6 +99,7 @@ pub(crate) fn held(number: usize, framework: usize, request: Resources) -> HeldT
         reserved: Default::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Default::default(),
     }

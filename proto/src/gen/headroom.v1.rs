@@ -3709,6 +3709,9 @@ pub struct HeldTask {
     /// When the agent got the task: milliseconds since 1970, by its own clock. 0: unknown.
     #[prost(uint64, tag = "12")]
     pub since_unix_ms: u64,
+    /// The time since then, which does not depend on how the agent's clock is set. 0: unknown.
+    #[prost(uint64, tag = "13")]
+    pub age_ms: u64,
     /// As in Launch.
     #[prost(string, tag = "11")]
     pub framework_given_id: ::prost::alloc::string::String,

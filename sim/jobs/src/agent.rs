@@ -267,6 +267,7 @@ impl Agent {
             reserved: order.reserved.clone(),
             revocable: order.revocable,
             shared_gpu: None,
+            age: Duration::ZERO,
             state: TaskState::Staging,
             kind: order.kind,
         };

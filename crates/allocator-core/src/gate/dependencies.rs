@@ -47,7 +47,7 @@ impl Subjects {
             | Record::Lending(LendingScope::Role(name), _) => {
                 self.roles.insert(name.clone());
             }
-            Record::Limit(..) => self.limits = true,
+            Record::Limit { .. } => self.limits = true,
             Record::Maintenance(..) => self.maintenance = true,
             Record::Lending(LendingScope::Cluster, _) => self.lending = true,
             Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => self.access = true,

@@ -14,7 +14,7 @@ use crate::{
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
         executor::Kind,
         roles::{RoleSlot, is_role_name},
-        tasks::{Kill, Reason, Task, TaskState, TaskStatus},
+        tasks::{Kill, Reason, Task, TaskState, TaskStatus, whole_seconds},
     },
 };
 use std::sync::Arc;
@@ -166,7 +166,7 @@ impl Machine {
             state: held.state,
             since: now,
             unsaved_since_step: self.state.ledger.steps,
-            earlier_s: 0,
+            earlier_s: whole_seconds(held.age),
             saved_s: 0,
             usage: TaskUsage::default(),
             unacknowledged: None,

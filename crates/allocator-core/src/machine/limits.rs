@@ -1,7 +1,10 @@
 //! Operators set limits, and tasks that outlast one are killed.
 
 use crate::{
-    amounts::{ids::TaskHandle, time::Time},
+    amounts::{
+        ids::TaskHandle,
+        time::{Time, millis},
+    },
     machine::Machine,
     model::{
         effect::Effect,
@@ -36,8 +39,9 @@ impl Machine {
         if limit.is_some_and(|limit| limit.max_time == Some(Duration::ZERO)) {
             return Err(Refusal::Invalid(format!("{scope}: the maximum run time must not be 0")));
         }
-        self.restore_limit(now, &scope, limit)?;
-        effects.push(Effect::Persist(Record::Limit(scope, limit)));
+        self.restore_limit(now, &scope, limit, None)?;
+        let time_set_unix_ms = self.state.limits.time_set_unix_ms(&scope);
+        effects.push(Effect::Persist(Record::Limit { scope, limit, time_set_unix_ms }));
         let is_over = |offer: &&Offer| {
             let account =
                 self.state.seats.at(offer.seat).map(|it| self.state.accounts.get(it.account));
@@ -58,11 +62,15 @@ impl Machine {
         now: Time,
         scope: &LimitScope,
         limit: Option<Limit>,
+        time_set_unix_ms: Option<u64>,
     ) -> Result<(), Refusal> {
+        let now_unix_ms = self.state.start_unix_ms.saturating_add(millis(now.since(Time::ZERO)));
+        // The clock of an earlier leader may have been ahead.
+        let unix_ms = time_set_unix_ms.map_or(now_unix_ms, |set| set.min(now_unix_ms));
         match scope {
             LimitScope::Role(name) => {
                 let role = self.named_role(name)?;
-                self.state.limits.set(now, scope, limit);
+                self.state.limits.set(unix_ms, scope, limit);
                 self.role_configured(role);
             }
             LimitScope::User(name)
@@ -72,7 +80,7 @@ impl Machine {
             {
                 return Err(Refusal::Invalid(format!("{name:?} can't name a user")));
             }
-            _ => self.state.limits.set(now, scope, limit),
+            _ => self.state.limits.set(unix_ms, scope, limit),
         }
         Ok(())
     }

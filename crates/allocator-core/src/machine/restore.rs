@@ -27,6 +27,13 @@ pub const RECOVERED_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 const MAX_REMOVED: usize = 1_000;
 
 impl Machine {
+    /// Tells it the date at [`Time::ZERO`], in milliseconds since 1970, before [`Machine::restore`].
+    #[must_use]
+    pub const fn started_at(mut self, unix_ms: u64) -> Self {
+        self.state.start_unix_ms = unix_ms;
+        self
+    }
+
     /// Takes in the durable records, before the first command. Frameworks and agents count as
     /// disconnected since `now`, which restarts their timeouts.
     ///
@@ -57,7 +64,9 @@ impl Machine {
                 self.restore_role(&name, weight_milli, opportunistic, gpu_shares)
             }
             Record::Quota(name, quota) => self.restore_quota(&name, quota),
-            Record::Limit(scope, limit) => self.restore_limit(now, &scope, limit),
+            Record::Limit { scope, limit, time_set_unix_ms } => {
+                self.restore_limit(now, &scope, limit, time_set_unix_ms)
+            }
             Record::Framework(id, info) => self.restore_framework(now, id, *info),
             Record::Agent(id, known) => self.restore_agent(now, id, known),
             Record::Reservations(id, parts) => self.restore_reservations(id, parts),
@@ -105,7 +114,8 @@ impl Machine {
         epoch: Epoch,
         records: impl IntoIterator<Item = Record>,
     ) -> Result<Self, NotRestored> {
-        let mut next = Self::new(self.state.settings.clone(), epoch);
+        let mut next =
+            Self::new(self.state.settings.clone(), epoch).started_at(self.state.start_unix_ms);
         if epoch.number == self.ids.epoch() {
             next.ids = self.ids.clone();
         }

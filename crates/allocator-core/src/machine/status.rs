@@ -15,14 +15,10 @@ use crate::{
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
         pending_reconciliation::Request,
         reply::{Refusal, Reply},
-        tasks::{EndedTask, Kill, Reason, Task, TaskState, TaskStatus},
+        tasks::{EndedTask, Kill, Reason, Task, TaskState, TaskStatus, whole_seconds},
     },
 };
 use std::{sync::Arc, time::Duration};
-
-fn whole_seconds(time: Duration) -> u32 {
-    u32::try_from(time.as_secs()).unwrap_or(u32::MAX)
-}
 
 impl Machine {
     pub(crate) fn status(

@@ -10,7 +10,7 @@ use crate::{
         shared_gpus::GpuNumber, tasks::status::TaskState,
     },
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 /// An agent introduces itself with its node and its tasks.
 #[derive(Clone, Debug, Default)]
@@ -73,4 +73,6 @@ pub struct HeldTask {
     pub state: TaskState,
     /// Whether it is an executor, or runs in one.
     pub kind: Kind,
+    /// For how long the agent has had it. Zero if it does not say.
+    pub age: Duration,
 }

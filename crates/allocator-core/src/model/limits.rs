@@ -1,10 +1,7 @@
 //! Limits on what a role or a user holds, on their tasks' run time, and on their live jobs. Unlike a
 //! [quota](crate::model::quota), they count lent resources too.
 
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::quota::UNLIMITED,
-};
+use crate::{amounts::resources::Amounts, model::quota::UNLIMITED};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The bound on limits. A further one is refused.
@@ -68,19 +65,19 @@ pub struct Limits {
     roles: BTreeMap<String, Limit>,
     users: BTreeMap<String, Limit>,
     each_user: Option<Limit>,
-    /// When the `max_time` of each scope was last changed. Run time before that does not count.
-    time_set_at: BTreeMap<LimitScope, Time>,
+    /// When the `max_time` of each scope was last changed, in milliseconds since 1970. Run time before that does not count.
+    time_set_unix_ms: BTreeMap<LimitScope, u64>,
     /// A limit has withheld resources since agents were last examined for that reason.
     pub(crate) has_held_back: bool,
 }
 
 impl Limits {
-    pub(crate) fn set(&mut self, now: Time, scope: &LimitScope, limit: Option<Limit>) {
+    pub(crate) fn set(&mut self, unix_ms: u64, scope: &LimitScope, limit: Option<Limit>) {
         let max_time = limit.and_then(|limit| limit.max_time);
         if max_time.is_none() {
-            self.time_set_at.remove(scope);
+            self.time_set_unix_ms.remove(scope);
         } else if max_time != self.get(scope).and_then(|before| before.max_time) {
-            self.time_set_at.insert(scope.clone(), now);
+            self.time_set_unix_ms.insert(scope.clone(), unix_ms);
         }
         let (table, name) = match scope {
             LimitScope::Role(name) => (&mut self.roles, name),
@@ -116,12 +113,12 @@ impl Limits {
         }
     }
 
-    pub(crate) fn time_set_at(&self, scope: &LimitScope) -> Time {
-        self.time_set_at.get(scope).copied().unwrap_or_default()
+    pub(crate) fn time_set_unix_ms(&self, scope: &LimitScope) -> Option<u64> {
+        self.time_set_unix_ms.get(scope).copied()
     }
 
     pub(crate) fn has_max_time(&self) -> bool {
-        !self.time_set_at.is_empty()
+        !self.time_set_unix_ms.is_empty()
     }
 
     /// Those of roles, of users, and for each user.

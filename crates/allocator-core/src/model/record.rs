@@ -108,8 +108,15 @@ pub enum Record {
     Quota(String, Quota),
     /// The role has no quota any more.
     QuotaRemoved(String),
-    /// A limit; none: it is removed.
-    Limit(LimitScope, Option<Limit>),
+    /// A limit of a role or user.
+    Limit {
+        /// Whose it is.
+        scope: LimitScope,
+        /// None: it is removed.
+        limit: Option<Limit>,
+        /// When its `max_time` was set, in milliseconds since 1970.
+        time_set_unix_ms: Option<u64>,
+    },
     /// An agent's dynamic reservations and volumes; empty: none.
     Reservations(AgentId, Parts),
     /// Destroyed volumes that an agent has not deleted yet; empty: none.
@@ -200,9 +207,9 @@ impl Record {
             Self::Lending(LendingScope::Cluster, _) => "lending/cluster".to_owned(),
             Self::Lending(LendingScope::Agent(id), _) => format!("lending/agent/{id}"),
             Self::Lending(LendingScope::Role(name), _) => format!("lending/role/{name}"),
-            Self::Limit(LimitScope::Role(name), _) => format!("limit/role/{name}"),
-            Self::Limit(LimitScope::User(name), _) => format!("limit/user/{name}"),
-            Self::Limit(LimitScope::EachUser, _) => "limit/each_user".to_owned(),
+            Self::Limit { scope: LimitScope::Role(name), .. } => format!("limit/role/{name}"),
+            Self::Limit { scope: LimitScope::User(name), .. } => format!("limit/user/{name}"),
+            Self::Limit { scope: LimitScope::EachUser, .. } => "limit/each_user".to_owned(),
             Self::Standing(id, _) => format!("standing/{id}"),
             Self::Role { name, .. } | Self::RoleReset(name) => format!("role/{name}"),
             Self::Quota(name, _) | Self::QuotaRemoved(name) => format!("quota/{name}"),
@@ -241,7 +248,7 @@ impl Record {
             | Self::RoleReset(_)
             | Self::Quota(..)
             | Self::QuotaRemoved(_)
-            | Self::Limit(..)
+            | Self::Limit { .. }
             | Self::Lending(..)
             | Self::Maintenance(..)
             | Self::Closing(..)
@@ -256,7 +263,7 @@ impl Record {
     pub(crate) const fn order(&self) -> (u8, u32) {
         let kind = match self {
             Self::Role { .. } | Self::RoleReset(_) => 0,
-            Self::Quota(..) | Self::QuotaRemoved(_) | Self::Limit(..) => 1,
+            Self::Quota(..) | Self::QuotaRemoved(_) | Self::Limit { .. } => 1,
             Self::Framework(..) | Self::FrameworkRemoved(_) => 2,
             Self::Agent(..) | Self::AgentRemoved(_) => 3,
             Self::Reservations(..)

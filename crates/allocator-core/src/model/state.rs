@@ -37,6 +37,8 @@ use std::{
 pub struct State {
     /// What the operator set.
     pub settings: Settings,
+    /// The date at [`Time::ZERO`], in milliseconds since 1970. Only a date means the same to the next leader.
+    pub(crate) start_unix_ms: u64,
     /// Nodes.
     pub agents: Agents,
     /// Frameworks.

@@ -24,6 +24,10 @@ pub(crate) mod status;
 
 pub use status::{CheckResult, NotAState, Reason, TaskState, TaskStatus};
 
+pub(crate) fn whole_seconds(time: Duration) -> u32 {
+    u32::try_from(time.as_secs()).unwrap_or(u32::MAX)
+}
+
 /// One launch.
 #[derive(Clone, Debug)]
 pub struct Task {

@@ -1,7 +1,11 @@
 //! What the [limits](crate::model::limits) of a user and of their roles leave, and a person's part of shared bounds.
 
 use crate::{
-    amounts::{ids::FrameworkId, resources::Amounts, time::Time},
+    amounts::{
+        ids::FrameworkId,
+        resources::Amounts,
+        time::{Time, millis},
+    },
     model::{
         accounts::Account,
         frameworks::MAX_FRAMEWORKS,
@@ -158,7 +162,9 @@ impl State {
     /// When the core kills a task for an operator's limit.
     pub(crate) fn deadline_of(&self, task: &Task) -> Option<Time> {
         let (most, scope) = self.enforced_max_time(task.framework, task.account)?;
-        Some(task.since.max(self.limits.time_set_at(&scope)) + most)
+        let of_task = (task.since + most).earlier_by(Duration::from_secs(task.earlier_s.into()));
+        let earliest_unix_ms = self.limits.time_set_unix_ms(&scope)?.saturating_add(millis(most));
+        Some(of_task.max(Time::from_millis(earliest_unix_ms.saturating_sub(self.start_unix_ms))))
     }
 
     /// Refuses a person's seats in these further roles if they exceed a limit, or the person's part of a shared bound.

@@ -340,6 +340,7 @@ fn a_restarted_allocator_learns_executors_from_agents() {
         reserved: Default::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind,
     };

@@ -179,6 +179,7 @@ fn tasks_of_a_removed_framework_are_killed_after_its_record() {
         reserved: Parts::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Kind::Alone,
     };

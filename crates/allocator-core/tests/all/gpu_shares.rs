@@ -184,6 +184,7 @@ impl World {
             reserved: Default::default(),
             revocable: false,
             shared_gpu: order.shared_gpu,
+            age: Duration::ZERO,
             state: TaskState::Running,
             kind: Kind::Alone,
         });

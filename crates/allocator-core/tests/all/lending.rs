@@ -389,6 +389,7 @@ impl Restarted {
             reserved: Default::default(),
             revocable: false,
             shared_gpu: None,
+            age: Duration::ZERO,
             state: TaskState::Running,
             kind: Default::default(),
         };

@@ -151,6 +151,7 @@ fn a_switch_outlives_the_allocator_and_the_configuration() {
             reserved: Default::default(),
             revocable: true,
             shared_gpu: None,
+            age: Duration::ZERO,
             state: TaskState::Running,
             kind: Default::default(),
         };

@@ -198,6 +198,7 @@ fn a_promotion_is_ordered_again_when_the_agent_missed_it() {
         reserved: Default::default(),
         revocable: true,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Default::default(),
     };

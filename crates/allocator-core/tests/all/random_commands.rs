@@ -548,6 +548,7 @@ impl World {
             reserved: Default::default(),
             revocable: *revocable,
             shared_gpu: None,
+            age: Duration::ZERO,
             state: TaskState::Running,
             kind: *kind,
         });

@@ -323,6 +323,7 @@ fn a_task_learned_after_a_restart_holds_its_reserved_resources() {
         reserved,
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Default::default(),
     };

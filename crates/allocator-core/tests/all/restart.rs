@@ -5,6 +5,7 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     ids::{self, AgentId, FrameworkId, TaskHandle},
+    limits::{Limit, LimitScope},
     machine::{Machine, Settings},
     quota::Quota,
     record::Record,
@@ -74,6 +75,38 @@ fn a_limit_counts_tasks_on_agents_that_have_not_returned() {
 fn a_limit_waits_for_an_absent_agent_only_for_the_agent_timeout() {
     let (cluster, _) = first_is_overdue();
     assert_eq!(offered_cpus(&cluster), 2_000);
+}
+
+#[test]
+fn a_time_limit_goes_on_from_the_start_of_the_task_or_of_the_limit() {
+    const SET_S: u64 = 1_800_000_000;
+    let limit = Limit { max_time: Some(Duration::from_secs(60)), ..Limit::default() };
+    let mut former = Machine::new(Settings::default(), 3).started_at((SET_S - 5) * 1_000);
+    let set = Command::SetLimit(LimitScope::EachUser, Some(limit));
+    let mut effects = Vec::new();
+    former.apply(Time::from_millis(5_000), set, &mut effects).unwrap();
+    let [Effect::Persist(limit)] = &effects[..] else { panic!("{effects:?}") };
+    // The task is younger than the limit; it is older; its agent does not say; this leader's clock is behind.
+    for (start_s, age_s, left_s) in
+        [(SET_S + 50, 20, 40), (SET_S + 50, 900, 10), (SET_S + 50, 0, 60), (SET_S - 900, 900, 60)]
+    {
+        let mut machine = Machine::new(Settings::default(), 4).started_at(start_s * 1_000);
+        let patient = FrameworkInfo { failover_timeout: Duration::from_secs(600), ..info("a") };
+        let framework = Record::Framework(FRAMEWORK, patient.into());
+        machine
+            .restore(Time::ZERO, [limit.clone(), framework, Record::Agent(FIRST, "n".into())])
+            .unwrap();
+        let caller = Caller { framework: FRAMEWORK, session: 9 };
+        let mut cluster = Cluster { machine, agent: FIRST, caller, now: Time::ZERO };
+        let tasks = vec![HeldTask { age: Duration::from_secs(age_s), ..held(FRAMEWORK) }];
+        cluster.apply(Command::AgentHello(AgentHello { agent: Some(FIRST), tasks, ..hello() }));
+        let killed_after_s = (1..=60).find(|second| {
+            cluster.now = Time::from_millis(second * 1_000);
+            let effects = cluster.apply(Command::Step);
+            effects.iter().any(|it| matches!(it, Effect::Agent(_, AgentOrder::Kill { .. })))
+        });
+        assert_eq!(killed_after_s, Some(left_s), "started at {start_s} s, {age_s} s old");
+    }
 }
 
 #[test]

@@ -382,6 +382,7 @@ fn after_a_restart_tasks_count_for_the_role_of_their_launch() {
         reserved: Default::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Default::default(),
     };

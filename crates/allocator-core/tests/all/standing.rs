@@ -180,6 +180,7 @@ fn a_drain_continues_after_a_restart() {
         reserved: Default::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Kind::Alone,
     };

@@ -42,6 +42,7 @@ pub(crate) fn held(framework: FrameworkId) -> HeldTask {
         reserved: Default::default(),
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state: TaskState::Running,
         kind: Default::default(),
     }

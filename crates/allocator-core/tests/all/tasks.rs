@@ -122,6 +122,7 @@ impl Cluster {
             reserved: Default::default(),
             revocable: false,
             shared_gpu: None,
+            age: Duration::ZERO,
             state: *state,
             kind: Kind::Alone,
         });

@@ -171,11 +171,16 @@ struct StoredLimit {
     max_time_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_jobs: Option<usize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    time_set_unix_ms: Option<u64>,
 }
 
-fn write_limit(Limit { resources, max_time, max_jobs }: Limit) -> Option<Vec<u8>> {
+fn write_limit(
+    Limit { resources, max_time, max_jobs }: Limit,
+    time_set_unix_ms: Option<u64>,
+) -> Option<Vec<u8>> {
     let resources = Units(limit_units(resources));
-    json(&StoredLimit { resources, max_time_ms: max_time.map(millis), max_jobs })
+    json(&StoredLimit { resources, max_time_ms: max_time.map(millis), max_jobs, time_set_unix_ms })
 }
 
 fn read_limit(name: &str, value: &[u8]) -> Result<Record, String> {
@@ -185,10 +190,15 @@ fn read_limit(name: &str, value: &[u8]) -> Result<Record, String> {
         Some(("user", user)) => LimitScope::User(user.to_owned()),
         _ => return Err(format!("there is no limit for {name:?}")),
     };
-    let StoredLimit { resources: Units(units), max_time_ms, max_jobs } = of(value)?;
+    let StoredLimit { resources: Units(units), max_time_ms, max_jobs, time_set_unix_ms } =
+        of(value)?;
     let resources = limit(units).map_err(|error| error.to_string())?;
     let max_time = max_time_ms.map(Duration::from_millis);
-    Ok(Record::Limit(scope, Some(Limit { resources, max_time, max_jobs })))
+    Ok(Record::Limit {
+        scope,
+        limit: Some(Limit { resources, max_time, max_jobs }),
+        time_set_unix_ms,
+    })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -323,7 +333,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
             gpu_shares: *gpu_shares,
         }),
         Record::Quota(_, quota) => json(&StoredQuota::from(*quota)),
-        Record::Limit(_, limit) => limit.and_then(write_limit),
+        Record::Limit { limit, time_set_unix_ms, .. } => write_limit((*limit)?, *time_set_unix_ms),
         Record::Reservations(_, parts) if !parts.is_empty() => json(parts),
         Record::Removing(_, volumes) if !volumes.is_empty() => json(volumes),
         Record::Standing(_, standing) if !standing.is_active() => {
@@ -490,7 +500,7 @@ mod tests {
         for scope in
             [LimitScope::Role("a/b".into()), LimitScope::User("ann".into()), LimitScope::EachUser]
         {
-            comes_back(Record::Limit(scope, Some(limit)));
+            comes_back(Record::Limit { scope, limit: Some(limit), time_set_unix_ms: Some(7) });
         }
         comes_back(Record::Closing(Closing::Closed, "print".to_owned()));
         let holder = Holder::Node { hostname: "n".to_owned(), agent: Some(id) };

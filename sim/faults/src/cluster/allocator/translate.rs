@@ -29,6 +29,7 @@ pub(super) fn hello(hello: Hello) -> Command {
         reserved: launch.reserved,
         revocable: false,
         shared_gpu: None,
+        age: Duration::ZERO,
         state,
         kind: Kind::Alone,
     });
