@@ -1,6 +1,7 @@
 // The queue: what each user holds, uses and waits for, and the waiting jobs in their order.
 
 import type { JSX } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { count, cpus, memory, plural, quoted, span } from "./format";
 import { nextStart } from "./job_api";
 import { Pages, paramsOf } from "./list";
@@ -136,8 +137,14 @@ export function Pending({ step }: { step: number }): JSX.Element {
   );
 }
 
-/** Where one job stands, for its page. */
-export function Position({ number, step }: { number: string; step: number }): JSX.Element | null {
+/** Where one job stands, for its page. It asks after the rest of the page, whose answers would wait for this slow one. */
+export function Position(props: { number: string; step: number }): JSX.Element | null {
+  const [isDue, setDue] = useState(false);
+  useEffect(() => setDue(true), []);
+  return isDue ? <PositionInQueue {...props} /> : null;
+}
+
+function PositionInQueue({ number, step }: { number: string; step: number }): JSX.Element | null {
   const { data } = useQueue({ numbers: number, estimates: "1" }, step);
   const job = data?.jobs[0];
   if (!data || !job) return null;
