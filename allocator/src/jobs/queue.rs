@@ -7,7 +7,7 @@ pub(crate) use answer::{answer, sees_user};
 pub(crate) use users::{Load, loads};
 
 use headroom_allocator_core::{
-    frameworks::Framework, machine::State, resources::Amounts, time::Time,
+    frameworks::Framework, machine::State, queue::Queue, resources::Amounts, time::Time,
 };
 use headroom_jobs::{
     context::Now,
@@ -27,8 +27,13 @@ pub(crate) struct Entry<'a> {
 }
 
 /// Those with a position come first, and then the others, the oldest first.
-pub(crate) fn entries<'a>(state: &'a State, engine: &'a Engine, now: Now) -> Vec<Entry<'a>> {
-    let order = state.queue();
+pub(crate) fn entries<'a>(
+    state: &'a State,
+    queue: &Queue<'_>,
+    engine: &'a Engine,
+    now: Now,
+) -> Vec<Entry<'a>> {
+    let order = queue.frameworks();
     let requesting =
         order.iter().filter_map(|id| entry(state, engine, now, state.frameworks.get(id)?));
     let mut entries: Vec<_> =

@@ -51,7 +51,8 @@ impl UsageSampler {
         let last = *last_sample;
         let sampled = self.driver.query_jobs(move |state, jobs, now| {
             let span = now.time.since(last).min(MAX_SAMPLE_SPAN);
-            let loads = queue::loads(state, &queue::entries(state, &jobs.engine, now));
+            let loads =
+                queue::loads(state, &queue::entries(state, &state.queue(), &jobs.engine, now));
             let active =
                 loads.into_iter().filter(|(_, it)| !it.held.is_zero() || it.requesting_tasks > 0);
             let samples = active.map(|(user, load)| Sample {

@@ -8,7 +8,7 @@ use crate::convert::{
 use headroom_allocator_core::{
     authorize::Action,
     machine::State,
-    queue::{Blocker, Outlook, Plan},
+    queue::{Blocker, Outlook, Plan, Queue},
     resources::Amounts,
 };
 use headroom_jobs::{
@@ -36,7 +36,8 @@ pub(crate) fn answer(
     viewer: &Viewer,
     request: &v1::GetQueueRequest,
 ) -> v1::Queue {
-    let all = entries(state, engine, now);
+    let queue = state.queue();
+    let all = entries(state, &queue, engine, now);
     let is_restricted = viewer.principal.may(Action::See).is_err();
     let numbers = BTreeSet::from_iter(&request.numbers);
     let is_listed = |entry: &&Entry<'_>| {
@@ -51,9 +52,9 @@ pub(crate) fn answer(
     let mut jobs: Vec<_> = page.iter().map(|entry| row(state, engine, now, entry)).collect();
 
     let estimated = &page[..page.len().min(MAX_ESTIMATES).min(request.estimates as usize)];
-    add_estimates(state, now, viewer, estimated, &mut jobs);
+    add_estimates(state, &queue, now, viewer, estimated, &mut jobs);
     let mut users =
-        if request.with_users { users(state, &all, viewer, request) } else { Vec::new() };
+        if request.with_users { users(state, &queue, &all, viewer, request) } else { Vec::new() };
     let total_users = count(users.len());
     if let Some(own) = users.iter().position(|it| it.user == viewer.name).filter(|at| *at >= most) {
         users.swap(most - 1, own);
@@ -130,6 +131,7 @@ fn row(state: &State, engine: &Engine, now: Now, entry: &Entry<'_>) -> v1::Queue
 /// `rows` begins with those of `entries`.
 fn add_estimates(
     state: &State,
+    queue: &Queue<'_>,
     now: Now,
     viewer: &Viewer,
     entries: &[&Entry<'_>],
@@ -140,7 +142,7 @@ fn add_estimates(
         return;
     }
     let ids: Vec<_> = requesting.iter().map(|entry| entry.framework.id).collect();
-    for ((entry, row), outlook) in requesting.iter().zip(rows).zip(state.outlooks(now.time, &ids)) {
+    for ((entry, row), outlook) in requesting.iter().zip(rows).zip(queue.outlooks(now.time, &ids)) {
         let Some(Outlook { start_in, plan, nodes, in_the_way, is_preemption_refused }) = outlook
         else {
             // A limit holds it back, or no node could run it now.
@@ -202,6 +204,7 @@ fn order(state: &State, all: &[Entry<'_>], listed: &[&Entry<'_>]) -> Vec<v1::Que
 /// The largest share first. A user with shares in several roles has their sum.
 fn users(
     state: &State,
+    queue: &Queue<'_>,
     entries: &[Entry<'_>],
     viewer: &Viewer,
     request: &v1::GetQueueRequest,
@@ -211,7 +214,7 @@ fn users(
     });
     let mut rows: BTreeMap<_, _> =
         loads.map(|(user, load)| (user, load_out(user, &load))).collect();
-    for share in state.user_shares() {
+    for share in queue.user_shares() {
         let Some(row) = rows.get_mut(&*share.user) else { continue };
         row.share += share.share;
         row.fair_share += share.fair_share;

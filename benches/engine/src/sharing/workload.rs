@@ -200,7 +200,7 @@ impl Workload {
     pub(super) fn reservations(&self) -> usize {
         let wide = self.jobs.iter().filter(|(_, job)| matches!(job.kind, Kind::Large | Kind::Gang));
         let ids: Vec<_> = wide.map(|(id, _)| *id).collect();
-        let outlooks = self.machine.state().outlooks(self.now, &ids);
+        let outlooks = self.machine.state().queue().outlooks(self.now, &ids);
         outlooks.into_iter().flatten().filter(|outlook| outlook.plan != Plan::Waits).count()
     }
 

@@ -2,12 +2,7 @@
 
 use crate::{
     amounts::{ids::FrameworkId, resources::Amounts, scale::Scale, time::Time},
-    model::{
-        frameworks::Framework,
-        seat::{Seat, SeatSlot},
-        slot::AccountSlot,
-        state::State,
-    },
+    model::{frameworks::Framework, seat::SeatSlot, slot::AccountSlot, state::State},
     policy::{
         fair_shares::FairShares,
         schedule::{
@@ -82,34 +77,89 @@ pub struct Outlook {
 }
 
 /// One kind of resource.
+#[derive(Clone, Debug)]
 struct Pool {
     nodes: Vec<Node>,
     shares: FairShares,
-    /// The seats that wait for nothing but capacity on these nodes.
-    possible: BTreeMap<SeatSlot, AccountSlot>,
+}
+
+/// What the order needs of a seat. With thousands of jobs, each further pass over the seats takes milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    slot: SeatSlot,
+    framework: FrameworkId,
+    account: AccountSlot,
+    priority: Option<i32>,
+    /// Of all its waiting tasks.
+    wanted: Amounts,
+    /// For each pool: whether it waits for nothing but capacity there.
+    could_start: [bool; 2],
+    has_reservation: bool,
+}
+
+/// The queue at one moment.
+#[derive(Debug)]
+pub struct Queue<'a> {
+    state: &'a State,
+    /// Of guaranteed resources, and of lent ones.
+    pools: [Pool; 2],
+    order: Vec<Waiting>,
 }
 
 impl State {
-    fn waiting_seats(&self) -> impl Iterator<Item = (SeatSlot, &Seat)> {
-        let seats = self.seats.slots().filter_map(|slot| Some((slot, self.seats.at(slot)?)));
-        seats.filter(|(_, seat)| {
-            seat.has_demand() && (self.takes(seat, false) || self.takes(seat, true))
-        })
+    /// It takes time in proportion to the number of frameworks.
+    #[must_use]
+    pub fn queue(&self) -> Queue<'_> {
+        let nodes = [false, true]
+            .map(|lent| (lent, schedule::nodes_from(self, lent, &mut 0, ESTIMATED_AGENTS)));
+        let waiting = self.seats.slots().filter_map(|slot| {
+            let seat = self.seats.at(slot).filter(|seat| {
+                seat.has_demand() && (self.takes(seat, false) || self.takes(seat, true))
+            })?;
+            let wants = seat.wanted.as_ref()?;
+            Some(Waiting {
+                slot,
+                framework: seat.framework,
+                account: seat.account,
+                priority: seat.queue_priority,
+                wanted: wants.least().times(wants.waiting().len()),
+                could_start: nodes
+                    .each_ref()
+                    .map(|(lent, nodes)| schedule::could_start(self, slot, *lent, nodes)),
+                has_reservation: self.backfill.of_seat(slot).next().is_some(),
+            })
+        });
+        let waiting: Vec<_> = waiting.collect();
+        let pools = nodes.map(|(lent, nodes)| {
+            let possible = waiting.iter().filter(|it| it.could_start[usize::from(lent)]);
+            let accounts: BTreeSet<_> = possible.map(|it| it.account).collect();
+            Pool {
+                nodes,
+                shares: FairShares::of(self, lent, |account| accounts.contains(&account)),
+            }
+        });
+        Queue { state: self, order: self.in_order(waiting, &pools), pools }
     }
 
-    /// Of guaranteed resources, and of lent ones.
-    fn pools(&self) -> [Pool; 2] {
-        [false, true].map(|revocable| {
-            let nodes = schedule::nodes_from(self, revocable, &mut 0, ESTIMATED_AGENTS);
-            let possible: BTreeMap<_, _> = self
-                .waiting_seats()
-                .filter(|(slot, _)| schedule::could_start(self, *slot, revocable, &nodes))
-                .map(|(slot, seat)| (slot, seat.account))
-                .collect();
-            let waiting: BTreeSet<_> = possible.values().collect();
-            let shares = FairShares::of(self, revocable, |account| waiting.contains(&account));
-            Pool { nodes, shares, possible }
-        })
+    fn in_order(&self, mut seats: Vec<Waiting>, pools: &[Pool; 2]) -> Vec<Waiting> {
+        seats.sort_by_key(|seat| (seat.priority.map(Reverse), seat.framework));
+        let scale = Scale::of(self.agents.total());
+        let mut held = BTreeMap::<AccountSlot, Amounts>::new();
+        let places = seats.iter().enumerate().map(|(in_account, seat)| {
+            let account = self.accounts.get(seat.account);
+            let held = held.entry(seat.account).or_insert(account.held);
+            let pool = seat.could_start.iter().rposition(|could| *could).map(|at| &pools[at]);
+            let part = pool
+                .map_or(f64::INFINITY, |pool| scale.part(*held) / pool.shares.fair(seat.account));
+            if pool.is_some() {
+                *held = held.plus(seat.wanted);
+            }
+            // The bits of numbers that are not negative are in their order.
+            (!seat.has_reservation, part.to_bits(), account.past_use.to_bits(), in_account)
+        });
+        let mut places: Vec<_> = places.collect();
+        places.sort_unstable();
+        places.into_iter().map(|(.., at)| seats[at]).collect()
     }
 
     /// Whether an operator's limit keeps a framework's next task from starting.
@@ -125,18 +175,21 @@ impl State {
                 .is_some()
         })
     }
+}
 
+impl Queue<'_> {
     /// All who hold something or have a live job, by role and name.
     #[must_use]
     pub fn user_shares(&self) -> Vec<UserShare> {
-        let [guaranteed, lent] = self.pools().map(|pool| pool.shares);
-        let lends = self.agents.iter().any(|agent| !agent.lendable.is_zero());
-        let users = self.accounts.active().map(|(slot, account)| {
+        let state = self.state;
+        let [guaranteed, lent] = self.pools.each_ref().map(|pool| &pool.shares);
+        let lends = state.agents.iter().any(|agent| !agent.lendable.is_zero());
+        let users = state.accounts.active().map(|(slot, account)| {
             let borrows = !account.lent.is_zero() || lends && lent.fair(slot) > 0.0;
-            let shares = if borrows { &lent } else { &guaranteed };
+            let shares = if borrows { lent } else { guaranteed };
             UserShare {
                 user: Arc::clone(&account.person),
-                role: self.roles.name_of_share(account.role),
+                role: state.roles.name_of_share(account.role),
                 held: account.held,
                 lent: account.lent,
                 share: shares.share(shares.of_kind(slot)),
@@ -152,48 +205,17 @@ impl State {
     /// The frameworks that wait for tasks which they have named, in the order in which they are served if no task exits.
     /// A job that does not fit may be passed by later ones. Those that capacity would not help come last.
     #[must_use]
-    pub fn queue(&self) -> Vec<FrameworkId> {
+    pub fn frameworks(&self) -> Vec<FrameworkId> {
         let mut listed = BTreeSet::new();
-        let frameworks =
-            self.seats_in_order(&self.pools()).into_iter().filter_map(|it| self.seats.at(it));
-        frameworks.map(|seat| seat.framework).filter(|id| listed.insert(*id)).collect()
-    }
-
-    fn seats_in_order(&self, pools: &[Pool; 2]) -> Vec<SeatSlot> {
-        let mut seats: Vec<_> =
-            self.waiting_seats().filter(|(_, seat)| seat.wanted.is_some()).collect();
-        seats.sort_by_key(|(_, seat)| (seat.queue_priority.map(Reverse), seat.framework));
-        let scale = Scale::of(self.agents.total());
-        let mut held = BTreeMap::<AccountSlot, Amounts>::new();
-        let places = seats.into_iter().enumerate().map(|(in_account, (slot, seat))| {
-            let account = self.accounts.get(seat.account);
-            let held = held.entry(seat.account).or_insert(account.held);
-            let pool = pools.iter().rfind(|pool| pool.possible.contains_key(&slot));
-            let part = pool
-                .map_or(f64::INFINITY, |pool| scale.part(*held) / pool.shares.fair(seat.account));
-            let has_reservation = self.backfill.of_seat(slot).next().is_some();
-            // The bits of numbers that are not negative are in their order.
-            let place = (!has_reservation, part.to_bits(), account.past_use.to_bits());
-            if let Some(wants) = &seat.wanted
-                && pool.is_some()
-            {
-                *held = held.plus(wants.least().times(wants.waiting().len()));
-            }
-            (place, in_account, slot)
-        });
-        let mut places: Vec<_> = places.collect();
-        places.sort_unstable();
-        places.into_iter().map(|(.., slot)| slot).collect()
+        self.order.iter().map(|seat| seat.framework).filter(|id| listed.insert(*id)).collect()
     }
 
     /// One for each framework. `None`: it does not wait, a limit holds it back, or no node could run it now.
     #[must_use]
     pub fn outlooks(&self, now: Time, frameworks: &[FrameworkId]) -> Vec<Option<Outlook>> {
-        let pools = self.pools();
-        let order = self.seats_in_order(&pools);
-        let [guaranteed, lent] = pools;
+        let [guaranteed, lent] = self.pools.clone();
         let mut forecasts = [(guaranteed, false), (lent, true)].map(|(pool, revocable)| {
-            let mut planner = Planner::new(self, pool.nodes, pool.shares, revocable);
+            let mut planner = Planner::new(self.state, pool.nodes, pool.shares, revocable);
             if revocable {
                 schedule::keep_preempted(&mut planner);
             }
@@ -203,11 +225,10 @@ impl State {
         let mut found: BTreeMap<_, _> = frameworks.iter().map(|id| (*id, None)).collect();
         let mut left = found.len();
         let mut has_array = BTreeSet::new();
-        for (position, slot) in order.into_iter().enumerate() {
+        for (position, seat) in self.order.iter().enumerate() {
             if left == 0 {
                 break;
             }
-            let Some(seat) = self.seats.at(slot) else { continue };
             let asked = found.get_mut(&seat.framework).filter(|it| it.is_none());
             if asked.is_none() && position >= MAX_ESTIMATED {
                 continue;
@@ -216,7 +237,7 @@ impl State {
             let is_known = position < MAX_ESTIMATED && !has_array.contains(&seat.account);
             let outlooks = [false, true].into_iter().zip(&mut forecasts).filter_map(
                 |(revocable, forecast)| {
-                    let demand = Demand::of(self, slot, revocable)?;
+                    let demand = Demand::of(self.state, seat.slot, revocable)?;
                     if demand.repeats > 1 {
                         has_array.insert(seat.account);
                     }

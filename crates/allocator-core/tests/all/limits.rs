@@ -40,7 +40,8 @@ fn the_run_time_of_a_running_task_counts_from_when_the_limit_is_set() {
     let limit = Limit { max_time: Some(Duration::from_secs(60)), ..Limit::default() };
     cluster.apply(Command::SetLimit(LimitScope::User("ann".to_owned()), Some(limit)));
     let waiting = cluster.submit("cat", 0, job("c", 1));
-    let outlook = cluster.machine.state().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
+    let outlook =
+        cluster.machine.state().queue().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
     assert_eq!(outlook.start_in, limit.max_time);
     cluster.run_for(59);
     assert_eq!(cluster.killed, "");

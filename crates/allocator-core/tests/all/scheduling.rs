@@ -60,7 +60,7 @@ fn a_job_that_can_never_start_has_no_fair_share_and_the_last_position() {
     cluster.submit("bob", 0, endless("b", 20));
     cluster.run_for(AFTER_MIN_WAIT_S);
     assert_eq!(cluster.killed, "aaa");
-    assert_eq!(cluster.machine.state().queue().last(), Some(&impossible));
+    assert_eq!(cluster.machine.state().queue().frameworks().last(), Some(&impossible));
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn backfill_starts_only_what_is_done_before_the_reserved_start() {
     assert_eq!(cluster.started, "as");
 
     let state = cluster.machine.state();
-    assert_eq!(state.queue(), [large, unlimited, long]);
-    let outlook = state.outlooks(cluster.now, &[large]).remove(0).unwrap();
+    assert_eq!(state.queue().frameworks(), [large, unlimited, long]);
+    let outlook = state.queue().outlooks(cluster.now, &[large]).remove(0).unwrap();
     assert_eq!(outlook.plan, Plan::Reserved);
     assert_eq!(outlook.start_in, Some(Duration::from_secs(300 - AFTER_MIN_WAIT_S - 5)));
     assert_eq!(&*outlook.in_the_way[0].user, "ann");
@@ -144,7 +144,8 @@ fn the_outlook_names_the_coming_victim() {
     cluster.submit("bob", 0, Job { time_limit_s: Some(60), ..endless("b", 1) });
     cluster.submit("ann", 0, endless("a", 5));
     let waiting = cluster.submit("bob", 0, endless("b", 1));
-    let outlook = cluster.machine.state().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
+    let outlook =
+        cluster.machine.state().queue().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
     assert_eq!(outlook.start_in, Some(MIN_WAIT + SIGNAL_LEAD));
     assert_eq!(&*outlook.in_the_way[0].user, "ann");
 }
@@ -154,7 +155,7 @@ fn the_search_for_refused_preemptions_is_bounded() {
     let mut cluster = Cluster::new(&[6; 100], true);
     let submit = |at| cluster.submit(&format!("user{at}"), 0, Job { cpus: 6, ..endless("a", 1) });
     let waiting: Vec<_> = (0..200).map(submit).skip(100).collect();
-    let outlooks = cluster.machine.state().outlooks(cluster.now, &waiting);
+    let outlooks = cluster.machine.state().queue().outlooks(cluster.now, &waiting);
     let is_refused = |at: usize| outlooks[at].as_ref().unwrap().is_preemption_refused;
     assert_eq!([0, 99].map(is_refused), [true, false]);
 }
@@ -165,7 +166,8 @@ fn the_outlook_says_that_a_task_above_its_share_is_not_preempted() {
         let mut cluster = Cluster::new(&[6], true);
         cluster.submit("ann", 0, Job { cpus, ..endless("a", 6) });
         let waiting = cluster.submit("bob", 0, endless("b", 1));
-        let outlook = cluster.machine.state().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
+        let outlook =
+            cluster.machine.state().queue().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
         assert_eq!(outlook.is_preemption_refused, is_refused);
         cluster.run_for(AFTER_MIN_WAIT_S);
         assert_eq!(cluster.killed.is_empty(), is_refused);
@@ -177,7 +179,8 @@ fn there_is_no_estimate_behind_a_task_without_a_time_limit() {
     let mut cluster = Cluster::with_cpus(1);
     cluster.submit("ann", 0, endless("a", 1));
     let waiting = cluster.submit("bob", 0, job("b", 1));
-    let outlook = cluster.machine.state().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
+    let outlook =
+        cluster.machine.state().queue().outlooks(cluster.now, &[waiting]).remove(0).unwrap();
     assert_eq!(outlook.start_in, None);
     assert_eq!(outlook.in_the_way.len(), 1);
 }
