@@ -211,9 +211,9 @@ impl History {
     }
 
     fn write_down(&self, ended: &EndedTask, is_job: bool, now_ms: u64) {
-        let past = self.past.as_ref().filter(|_| !is_job);
-        let lending = self.lending.as_ref().filter(|_| ended.task.revocable);
-        if past.is_none() && lending.is_none() {
+        let archive = if is_job { None } else { self.past.as_ref() };
+        let lending = if ended.task.revocable { self.lending.as_ref() } else { None };
+        if archive.is_none() && lending.is_none() {
             return;
         }
         let mut removed = self.ended_frameworks.iter().rev();
@@ -223,8 +223,8 @@ impl History {
         if let (Some(lending), Some(reading)) = (lending, archived::last_reading(ended, &row)) {
             lending.add(vec![reading]);
         }
-        if let Some(past) = past {
-            past.add(row);
+        if let Some(archive) = archive {
+            archive.add(row);
         }
     }
 
