@@ -4,7 +4,6 @@ pub(crate) mod bucket;
 pub(crate) mod candidacy;
 pub mod history;
 pub(crate) mod lease;
-pub(crate) mod lending_report;
 pub(crate) mod peers;
 pub mod registry;
 pub(crate) mod session_timeout;

@@ -37,7 +37,7 @@ use crate::{
     },
     driver::{CallError, Driver},
     jobs,
-    state::{lending_report::recorder::Recorder, peers::Peers, task_archive},
+    state::{peers::Peers, task_archive},
 };
 use headroom_allocator_core::{
     agent_status::Drain,
@@ -51,6 +51,7 @@ use headroom_proto::MAX_EXEC_SESSIONS;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
+use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log::AUDIT;
 use std::path::{Path, PathBuf};
 use task_lookup::{Found, find_in_job, find_task};

@@ -21,7 +21,6 @@ use crate::{
     state::{
         history::{History, now_ms},
         lease::Lease,
-        lending_report::recorder::Recorder,
         peers::Peers,
         registry::{Begun, OwnKey, RegistryError},
         task_archive,
@@ -35,6 +34,7 @@ use headroom_allocator_core::{
     time::{Time, millis},
 };
 use headroom_jobs::{context::Now, limits::Limits};
+use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};

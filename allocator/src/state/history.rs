@@ -14,7 +14,7 @@ pub(crate) use counts::Counts;
 pub(crate) use offers::Offers;
 pub(crate) use task_history::TaskHistory;
 
-use crate::state::{lending_report::recorder::Recorder, task_archive::Writer};
+use crate::state::task_archive::Writer;
 use crate::{config::history::Bounds, convert::agent::ReturnedTask};
 use completed::EndedTasks;
 use headroom_allocator_core::{
@@ -27,6 +27,7 @@ use headroom_allocator_core::{
     tasks::{EndedTask, Task, TaskStatus},
 };
 use headroom_server::clock::since_1970;
+use headroom_server::lending_report::recorder::Recorder;
 use offers::Answer;
 use outcomes::Outcomes;
 use std::{

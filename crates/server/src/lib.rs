@@ -8,6 +8,7 @@ pub mod connections;
 pub mod descriptors;
 pub mod file;
 pub mod isolation_hint;
+pub mod lending_report;
 pub mod log;
 pub mod mesos;
 pub mod origin;

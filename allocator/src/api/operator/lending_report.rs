@@ -7,15 +7,7 @@ use crate::{
         wrong,
     },
     driver::Driver,
-    state::{
-        history::{History, now_ms},
-        lending_report::{
-            counter::{HOUR_MS, Phase, Reading, Subject},
-            recorder::Recorder,
-            store::{MAX_AGE_MS, MAX_REPORT_DAYS},
-            summary::Summary,
-        },
-    },
+    state::history::{History, now_ms},
 };
 use headroom_allocator_core::{
     agents::Agent,
@@ -25,6 +17,12 @@ use headroom_allocator_core::{
     time::{Time, millis},
 };
 use headroom_proto::v1;
+use headroom_server::lending_report::{
+    counter::{HOUR_MS, Phase, Reading, Subject},
+    recorder::Recorder,
+    store::{MAX_AGE_MS, MAX_REPORT_DAYS},
+    summary::Summary,
+};
 use std::time::Duration;
 use tonic::Status;
 
@@ -78,17 +76,10 @@ fn of_task(
     })
 }
 
-/// Each start of an agent has counters of its own.
-fn of_guard(agent: &Agent, at_ms: u64) -> impl Iterator<Item = Reading> {
-    let v1::Guard { counts, counts_since_ms, .. } = guard_out(agent).unwrap_or_default();
-    counts.into_iter().map(move |v1::GuardCount { resource, owner, count }| Reading {
-        key: format!("guard {} {counts_since_ms} {resource} {owner}", agent.id),
-        subject: Subject::Guard { node: agent.node.hostname.clone(), resource, owner },
-        value: count as f64,
-        started_ms: counts_since_ms,
-        at_ms,
-        phase: Phase::Running,
-    })
+fn of_guard(agent: &Agent, at_ms: u64) -> Vec<Reading> {
+    let reading =
+        |guard| Reading::of_guard(&agent.id.to_string(), &agent.node.hostname, guard, at_ms);
+    guard_out(agent).map(reading).unwrap_or_default()
 }
 
 pub(super) async fn report(

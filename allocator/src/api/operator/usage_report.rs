@@ -4,18 +4,16 @@ use crate::{
     convert::count,
     driver::Driver,
     jobs::queue::{self, Load, sees_user},
-    state::{
-        history::now_ms,
-        lending_report::{
-            counter::hour_of,
-            recorder::Recorder,
-            user_hours::{Sample, UserTotals},
-        },
-    },
+    state::history::now_ms,
 };
 use headroom_allocator_core::{authorize::Action, time::Time};
 use headroom_jobs::engine::Viewer;
 use headroom_proto::v1;
+use headroom_server::lending_report::{
+    counter::hour_of,
+    recorder::Recorder,
+    user_hours::{Sample, UserTotals},
+};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 use tonic::Status;

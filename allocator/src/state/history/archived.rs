@@ -3,10 +3,7 @@
 use super::TaskHistory;
 use crate::{
     convert::task::{container_status, reason_out, state_out, status_time_ms},
-    state::{
-        lending_report::counter::{Phase, Reading, Subject},
-        task_archive::TaskArchive,
-    },
+    state::task_archive::TaskArchive,
 };
 use headroom_allocator_core::{
     command::FrameworkInfo,
@@ -14,6 +11,7 @@ use headroom_allocator_core::{
     tasks::{self, EndedTask, Task, TaskState, TaskStatus},
 };
 use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, Reason};
+use headroom_server::lending_report::counter::{Phase, Reading, Subject};
 use prost::Message as _;
 use std::sync::Arc;
 

@@ -5,8 +5,8 @@ use super::{
     store::Store,
     user_hours::Sample,
 };
+use crate::clock::since_1970;
 use headroom_allocator_core::time::millis;
-use headroom_server::clock::since_1970;
 use std::{
     io,
     path::Path,
@@ -36,16 +36,16 @@ enum Message {
 
 /// A handle to the thread, which runs until the last one is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     messages: SyncSender<Message>,
     /// Readers take turns, so that they cannot fill the queue.
     turn: Arc<Mutex<()>>,
     /// Other allocators of the cluster have files of their own.
-    pub(crate) is_one_of_several: bool,
+    pub is_one_of_several: bool,
 }
 
 impl Recorder {
-    pub(crate) fn start(state_dir: &Path, is_one_of_several: bool) -> io::Result<Self> {
+    pub fn start(state_dir: &Path, is_one_of_several: bool) -> io::Result<Self> {
         let store = Store::new(state_dir, millis(since_1970()));
         let (messages, inbox) = sync_channel(MAX_WAITING);
         let thread = thread::Builder::new().name("headroom-lent".to_owned());
@@ -54,21 +54,21 @@ impl Recorder {
     }
 
     /// Never waits.
-    pub(crate) fn add(&self, readings: Vec<Reading>) {
+    pub fn add(&self, readings: Vec<Reading>) {
         if self.messages.try_send(Message::Readings(readings)).is_err() {
             warn!("`headroom lending report` may miss a task: its file is not written fast enough");
         }
     }
 
     /// Never waits.
-    pub(crate) fn add_samples(&self, samples: Vec<Sample>) {
+    pub fn add_samples(&self, samples: Vec<Sample>) {
         if self.messages.try_send(Message::Samples(samples)).is_err() {
             warn!("`headroom usage` misses a sample: its file is not written fast enough");
         }
     }
 
     /// Reads the store when it has all that was added before.
-    pub(crate) async fn read<R: Send + 'static>(
+    pub async fn read<R: Send + 'static>(
         &self,
         read: impl FnOnce(&Store) -> Result<R, redb::Error> + Send + 'static,
     ) -> Result<R, String> {
@@ -81,7 +81,7 @@ impl Recorder {
             drop(turn);
         });
         let _ = self.messages.try_send(Message::Read(reader));
-        answered.await.unwrap_or_else(|_| Err("the allocator's log has the reason".to_owned()))
+        answered.await.unwrap_or_else(|_| Err("the log has the reason".to_owned()))
     }
 }
 

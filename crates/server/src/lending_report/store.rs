@@ -4,7 +4,7 @@ use super::{
     counter::{Counter, HOUR_MS, Reading, Subject, Totals, count, hour_of},
     user_hours::{self, MAX_USER_HOURS, Sample, UserSums},
 };
-use headroom_server::ownership::open_flags;
+use crate::ownership::open_flags;
 use redb::{
     Builder, Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _,
     TableDefinition, WriteTransaction, backends::FileBackend,
@@ -20,8 +20,8 @@ use tracing::warn;
 /// A file of a later format is left alone.
 const FORMAT: u64 = 1;
 /// Older hours are removed.
-pub(crate) const MAX_REPORT_DAYS: u64 = 90;
-pub(crate) const MAX_AGE_MS: u64 = MAX_REPORT_DAYS * 24 * HOUR_MS;
+pub const MAX_REPORT_DAYS: u64 = 90;
+pub const MAX_AGE_MS: u64 = MAX_REPORT_DAYS * 24 * HOUR_MS;
 /// Rows of one hour and one subject. Above that, the oldest hours are removed.
 const MAX_REPORT_ROWS: u64 = 500_000;
 /// Above that, the oldest counters that no longer grow are removed. Until then they recognise a
@@ -46,16 +46,16 @@ const TERMS: TableDefinition<'_, u64, u64> = TableDefinition::new("terms");
 
 /// The time that the file knows of. Times are in milliseconds since 1970.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Coverage {
-    pub(crate) since_ms: u64,
+pub struct Coverage {
+    pub since_ms: u64,
     /// The periods between two terms.
-    pub(crate) gaps: Vec<(u64, u64)>,
+    pub gaps: Vec<(u64, u64)>,
 }
 
 /// The file, during one term.
 #[derive(Debug)]
-pub(crate) struct Store {
-    pub(crate) path: PathBuf,
+pub struct Store {
+    pub path: PathBuf,
     /// None after a failure: redb then has to open the file again.
     database: Option<Database>,
     term_ms: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(state_dir: &Path, term_ms: u64) -> Self {
+    pub fn new(state_dir: &Path, term_ms: u64) -> Self {
         Self {
             path: state_dir.join("lending.redb"),
             database: None,
@@ -79,7 +79,7 @@ impl Store {
     }
 
     /// Counts all readings and samples, or none of them.
-    pub(crate) fn write(
+    pub fn write(
         &mut self,
         now_ms: u64,
         readings: &[Reading],
@@ -131,7 +131,7 @@ impl Store {
     }
 
     /// Visits the rows from the hour of `from_ms` on. Call it after a [`Self::write`] has succeeded.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         from_ms: u64,
         on_row: &mut dyn FnMut(u64, Subject, Totals),
@@ -159,7 +159,7 @@ impl Store {
     }
 
     /// As [`Self::read`], for what users have held.
-    pub(crate) fn read_users(&self, from_ms: u64) -> Result<(UserSums, Coverage), redb::Error> {
+    pub fn read_users(&self, from_ms: u64) -> Result<(UserSums, Coverage), redb::Error> {
         let sums = match &self.database {
             Some(database) => user_hours::sum(database, from_ms)?,
             None => UserSums { since_ms: self.term_ms, ..UserSums::default() },

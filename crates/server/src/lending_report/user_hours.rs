@@ -21,15 +21,15 @@ const USER_HOURS: TableDefinition<'_, (u64, &str), Stored> = TableDefinition::ne
 const SINCE_MS: TableDefinition<'_, (), u64> = TableDefinition::new("user_hours_since_ms");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct UserTotals {
-    pub(crate) held_cpu_seconds: f64,
-    pub(crate) held_memory_mib_seconds: f64,
-    pub(crate) held_gpu_seconds: f64,
-    pub(crate) lent_cpu_seconds: f64,
-    pub(crate) waiting_seconds: f64,
-    pub(crate) waiting_task_seconds: f64,
+pub struct UserTotals {
+    pub held_cpu_seconds: f64,
+    pub held_memory_mib_seconds: f64,
+    pub held_gpu_seconds: f64,
+    pub lent_cpu_seconds: f64,
+    pub waiting_seconds: f64,
+    pub waiting_task_seconds: f64,
     /// `None`: no task was measured.
-    pub(crate) used_cpu_seconds: Option<f64>,
+    pub used_cpu_seconds: Option<f64>,
 }
 
 impl From<Stored> for UserTotals {
@@ -71,10 +71,10 @@ impl AddAssign for UserTotals {
 
 /// What counts for a user since the last sample.
 #[derive(Clone, Debug)]
-pub(crate) struct Sample {
-    pub(crate) user: String,
-    pub(crate) at_ms: u64,
-    pub(crate) totals: UserTotals,
+pub struct Sample {
+    pub user: String,
+    pub at_ms: u64,
+    pub totals: UserTotals,
 }
 
 /// Adds the samples. `first_ms`: from when a new table has data.
@@ -119,10 +119,10 @@ pub(super) fn remove(
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct UserSums {
+pub struct UserSums {
     /// The table has no data from before.
-    pub(crate) since_ms: u64,
-    pub(crate) by_user: BTreeMap<String, UserTotals>,
+    pub since_ms: u64,
+    pub by_user: BTreeMap<String, UserTotals>,
 }
 
 /// From the hour of `from_ms` on.

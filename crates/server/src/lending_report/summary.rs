@@ -12,7 +12,7 @@ const MAX_REPORT_LIST: usize = 5_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 #[derive(Debug, Default)]
-pub(crate) struct Summary {
+pub struct Summary {
     total: Totals,
     hours: BTreeMap<u64, Totals>,
     nodes: BTreeMap<String, Totals>,
@@ -22,7 +22,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(crate) fn add(&mut self, hour: u64, subject: Subject, totals: Totals) {
+    pub fn add(&mut self, hour: u64, subject: Subject, totals: Totals) {
         self.total += totals;
         *self.hours.entry(hour).or_default() += totals;
         let node = match subject {
@@ -39,7 +39,7 @@ impl Summary {
         *self.nodes.entry(node).or_default() += totals;
     }
 
-    pub(crate) fn report(
+    pub fn report(
         self,
         request: &v1::GetLendingReportRequest,
         coverage: &Coverage,

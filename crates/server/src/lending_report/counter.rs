@@ -1,16 +1,17 @@
 //! Turns readings of growing counters into amounts by hour.
 
+use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
 use std::ops::AddAssign;
 
-pub(crate) const HOUR_MS: u64 = 3_600_000;
+pub const HOUR_MS: u64 = 3_600_000;
 /// Guard actions that are first read this soon after the report began happened before it.
 const FIRST_READINGS_MS: u64 = 60_000;
 
 /// Whom an amount counts for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Subject {
+pub enum Subject {
     /// `user` and `principal` are those of the tasks' frameworks.
     Tasks { node: String, user: String, principal: String },
     /// `resource` is a number of `GuardResource`.
@@ -18,11 +19,11 @@ pub(crate) enum Subject {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Totals {
-    pub(crate) cpu_seconds: f64,
-    pub(crate) preempted_tasks: u64,
-    pub(crate) lost_cpu_seconds: f64,
-    pub(crate) guard_actions: u64,
+pub struct Totals {
+    pub cpu_seconds: f64,
+    pub preempted_tasks: u64,
+    pub lost_cpu_seconds: f64,
+    pub guard_actions: u64,
 }
 
 impl AddAssign for Totals {
@@ -36,7 +37,7 @@ impl AddAssign for Totals {
 
 /// Whether a counter can still grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub enum Phase {
     Running,
     Finished,
     Preempted,
@@ -44,40 +45,54 @@ pub(crate) enum Phase {
 
 /// The value of a counter at one time. Times are in milliseconds since 1970.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
+pub struct Reading {
     /// The same for all readings of a counter, also after a restart.
-    pub(crate) key: String,
-    pub(crate) subject: Subject,
+    pub key: String,
+    pub subject: Subject,
     /// CPU-seconds of a task, or actions of the guard.
-    pub(crate) value: f64,
+    pub value: f64,
     /// When the counter was zero.
-    pub(crate) started_ms: u64,
-    pub(crate) at_ms: u64,
-    pub(crate) phase: Phase,
+    pub started_ms: u64,
+    pub at_ms: u64,
+    pub phase: Phase,
 }
 
 impl Reading {
-    pub(crate) fn task_key(handle: u64) -> String {
+    pub fn task_key(handle: u64) -> String {
         format!("task {handle}")
+    }
+
+    /// Each start of an agent has counters of its own.
+    pub fn of_guard(agent_id: &str, node: &str, guard: v1::Guard, at_ms: u64) -> Vec<Self> {
+        let v1::Guard { counts, counts_since_ms, .. } = guard;
+        let reading = |v1::GuardCount { resource, owner, count }| Self {
+            key: format!("guard {agent_id} {counts_since_ms} {resource} {owner}"),
+            subject: Subject::Guard { node: node.to_owned(), resource, owner },
+            value: count as f64,
+            started_ms: counts_since_ms,
+            at_ms,
+            phase: Phase::Running,
+        };
+        counts.into_iter().map(reading).collect()
     }
 }
 
 /// What has been counted of one counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Counter {
-    pub(crate) value: f64,
-    pub(crate) at_ms: u64,
-    pub(crate) is_finished: bool,
-    pub(crate) was_preempted: bool,
+pub struct Counter {
+    pub value: f64,
+    pub at_ms: u64,
+    pub is_finished: bool,
+    pub was_preempted: bool,
 }
 
 /// The start of the hour that contains a time.
-pub(crate) const fn hour_of(unix_ms: u64) -> u64 {
+pub const fn hour_of(unix_ms: u64) -> u64 {
     unix_ms - unix_ms % HOUR_MS
 }
 
 /// The counter after a reading, and what that adds to which hours. Nothing counts before `since_ms`.
-pub(crate) fn count(
+pub fn count(
     reading: &Reading,
     known: Option<Counter>,
     since_ms: u64,
