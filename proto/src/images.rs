@@ -159,6 +159,14 @@ impl TaskInfo {
         }
     }
 
+    #[must_use]
+    pub fn docker(&self) -> Option<&DockerContainer> {
+        match self.container.as_ref()?.kind.as_ref()? {
+            Kind::Docker(docker) => Some(docker),
+            Kind::Image(_) => None,
+        }
+    }
+
     pub fn docker_mut(&mut self) -> Option<&mut DockerContainer> {
         match self.container.as_mut()?.kind.as_mut()? {
             Kind::Docker(docker) => Some(docker),

@@ -81,10 +81,15 @@ impl AgentState {
 }
 
 impl Job {
-    /// On lent resources, only a gang gets ports.
+    /// Whether a Docker container of it publishes a port. Docker binds that, so the node would take it for an owner's.
     #[must_use]
     pub fn needs_guaranteed_ports(&self) -> bool {
-        self.gang.is_none() && self.tasks.iter().flat_map(|it| &it.wanted).any(|it| it.ports > 0)
+        let publishes = |one: &crate::v1::JobTask| {
+            let docker = one.task.as_ref().and_then(crate::v1::TaskInfo::docker);
+            one.wanted.as_ref().is_some_and(|wanted| wanted.ports > 0)
+                && docker.is_some_and(|it| !it.port_mappings.is_empty() || it.names.is_some())
+        };
+        self.gang.is_none() && self.tasks.iter().any(publishes)
     }
 
     /// The URIs of its tasks' files that the allocator stores.

@@ -21,6 +21,9 @@ pub const MAX_LINK_MESSAGE_BYTES: usize = 64 << 20;
 /// Maximum number of `Exec` calls that an agent serves at once.
 pub const MAX_EXEC_SESSIONS: usize = 64;
 
+/// The most ranges in `NodeReport.owner_ports`.
+pub const MAX_OWNER_PORT_RANGES: usize = 256;
+
 /// Messages and services of `headroom.v1`.
 #[allow(clippy::all, unreachable_pub, unused_qualifications, rust_2018_idioms)]
 pub mod v1 {

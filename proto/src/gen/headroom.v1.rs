@@ -1271,6 +1271,9 @@ pub struct TaskInfo {
     /// Set by the allocator: the person or token that has launched it. Nodes keep the caches of each apart.
     #[prost(string, optional, tag = "42")]
     pub principal: ::core::option::Option<::prost::alloc::string::String>,
+    /// A node that isolates lent tasks does so even if the launcher is a user of that machine.
+    #[prost(bool, tag = "43")]
+    pub accepts_isolation: bool,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
@@ -1628,6 +1631,15 @@ pub struct ContainerStatus {
     /// Only with a success: the task had got the signal that asks it to save its checkpoint.
     #[prost(bool, tag = "21")]
     pub was_warned: bool,
+    /// It was preempted because the node's disk was full, and held so much of that.
+    #[prost(uint64, optional, tag = "22")]
+    pub evicted_disk_mib: ::core::option::Option<u64>,
+    /// The node's owner has killed it. A job does not start it there again.
+    #[prost(bool, tag = "23")]
+    pub evicted_by_owner: bool,
+    /// With evicted_disk_mib.
+    #[prost(uint32, tag = "24")]
+    pub evicted_inodes: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTask {
@@ -3849,6 +3861,18 @@ pub struct NodeReport {
     /// The GPUs of Hello.total are those of the setting `lent_gpus`.
     #[prost(bool, tag = "22")]
     pub lends_gpus: bool,
+    /// Time until its lending hours end; 0 outside of them. Unset: it lends at all hours.
+    #[prost(uint64, optional, tag = "23")]
+    pub lends_for_ms: ::core::option::Option<u64>,
+    /// Free space for sandboxes, above the floor that lent tasks must leave.
+    #[prost(uint64, optional, tag = "24")]
+    pub free_disk_mib: ::core::option::Option<u64>,
+    /// The ports from 20000 to 29999 that are reserved for its owners. At most 256 ranges.
+    #[prost(message, repeated, tag = "25")]
+    pub owner_ports: ::prost::alloc::vec::Vec<PortRange>,
+    /// As free_disk_mib. Unset: the file system has no fixed number.
+    #[prost(uint64, optional, tag = "26")]
+    pub free_inodes: ::core::option::Option<u64>,
 }
 /// A SandboxImage in a node's cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4078,7 +4102,7 @@ pub struct FileEntry {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -4124,7 +4148,17 @@ pub mod allocator_message {
         UploadFiles(super::UploadFiles),
         #[prost(message, tag = "30")]
         ResolveImage(super::ResolveImage),
+        #[prost(message, tag = "31")]
+        DeleteSandboxes(super::DeleteSandboxes),
     }
+}
+/// Their job was deleted. An agent that misses this keeps them until they expire.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSandboxes {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(string, repeated, tag = "2")]
+    pub framework_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Has the node ask a registry for the digest of a tag. The answer is a FileChunk with an encoded ResolvedImage.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -71,7 +71,9 @@ fn all_programs_have_the_version_of_the_release() {
         let text = String::from_utf8(output.stdout).expect("a text");
         assert_eq!(text.trim(), format!("{name} {VERSION}"));
     }
-    let newest = lists().into_keys().next_back();
+    let numbers =
+        |version: &String| -> Vec<u32> { version.split('.').flat_map(str::parse).collect() };
+    let newest = lists().into_keys().max_by_key(numbers);
     assert_eq!(newest.as_deref(), Some(VERSION), "each release has a list in tests/releases");
 }
 
