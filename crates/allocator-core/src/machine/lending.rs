@@ -24,7 +24,7 @@ use crate::{
         tasks::{Reason, TaskState},
     },
     policy::overcommit::{
-        forecast, idle_cpus, is_fresh, lendable, rescind_threshold, unrequested_memory,
+        forecast, is_fresh, lendable, rescind_threshold, rounded_idle_cpus, unrequested_memory,
     },
 };
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl Machine {
         let may = if lends {
             let by_forecast = lendable(agent.total.amounts, forecast, measured, settings);
             let cpus = if agent.lends_only {
-                idle_cpus(agent, settings)
+                rounded_idle_cpus(agent, settings)
             } else {
                 by_forecast.cpus_milli()
             };

@@ -1,5 +1,6 @@
-//! Prefers the nodes that have a task's image. No task waits for one of them.
+//! Prefers the nodes that have a task's image, among those whose lent CPUs are idle. No task waits for one of them.
 
+use super::overcommit::rounds_up;
 use crate::{
     amounts::resources::Amounts,
     model::{agents::Agent, request::Request, state::State},
@@ -16,8 +17,23 @@ impl State {
         (request, amounts): (&Request, Amounts),
         mut allowed: impl FnMut(usize) -> bool,
     ) -> Option<usize> {
+        let best = self.nearest_to_image(revocable, (request, amounts), &mut allowed)?;
+        let is_busy = |slot| self.agents.at(slot).is_some_and(|it| rounds_up(it, &self.settings));
+        if !revocable || !is_busy(best) {
+            return Some(best);
+        }
+        let mut is_idle = |slot| !is_busy(slot) && allowed(slot);
+        self.nearest_to_image(revocable, (request, amounts), &mut is_idle).or(Some(best))
+    }
+
+    fn nearest_to_image(
+        &self,
+        revocable: bool,
+        (request, amounts): (&Request, Amounts),
+        allowed: &mut impl FnMut(usize) -> bool,
+    ) -> Option<usize> {
         let columns = self.agents.columns(revocable);
-        let best = columns.best(amounts, &mut allowed)?;
+        let best = columns.best(amounts, &mut *allowed)?;
         let Some(image) = request.nodes.as_ref().and_then(|nodes| nodes.image.as_ref()) else {
             return Some(best);
         };

@@ -80,9 +80,26 @@ pub(crate) fn lendable(
 
 /// CPUs that owners do not use now. They get these back at once, so an agent that promises nothing needs
 /// no forecast to lend them. Zero if the node's usage is not measured.
-pub(crate) fn idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
+fn idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
     let all = ceiling(agent.total.amounts, settings).cpus_milli();
     owners_cpus_now(&agent.report).map_or(0, |used| all.saturating_sub(used))
+}
+
+/// The CPUs that an agent with `lends_only` lends. A task requests one CPU by default, and would wait for seconds
+/// whenever a little of the last idle one is in use. The idle class protects the owners anyway.
+pub(crate) fn rounded_idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
+    const ONE_CPU_MILLI: u64 = 1_000;
+    const MIN_ROUNDED_MILLI: u64 = 250;
+    let all = ceiling(agent.total.amounts, settings).cpus_milli();
+    match idle_cpus(agent, settings) {
+        idle if idle < MIN_ROUNDED_MILLI => idle,
+        idle => idle.max(ONE_CPU_MILLI.min(all)),
+    }
+}
+
+/// Whether the agent lends more CPUs than are idle.
+pub(crate) fn rounds_up(agent: &Agent, settings: &Settings) -> bool {
+    agent.lends_only && rounded_idle_cpus(agent, settings) > idle_cpus(agent, settings)
 }
 
 /// Agents of earlier releases report only the average of a minute.

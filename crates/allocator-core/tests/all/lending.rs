@@ -669,11 +669,31 @@ impl Waiting {
 }
 
 #[test]
+fn a_quarter_of_an_idle_cpu_is_lent_as_a_whole_one_but_an_idle_node_comes_first() {
+    let mut waiting = Waiting::new(true, 1_000);
+    assert_eq!(waiting.report((3_600, 100), AgentReport::default()), []);
+    let offered = waiting.report((3_500, 100), AgentReport::default());
+    waiting.cluster.launch(waiting.batch, &offered[0], "crunch", 1_000);
+
+    let mut waiting = Waiting::new(true, 4_000);
+    waiting.report((3_500, 100), AgentReport::default());
+    let total = Amounts::of(4_000, 4_096_000).into();
+    let hello = AgentHello { hostname: "m".into(), total, lends_only: true, ..Default::default() };
+    waiting.cluster.apply(Command::AgentHello(hello));
+    waiting.agent = waiting.cluster.machine.state().agents.iter().last().unwrap().id;
+    waiting.report((100, 100), AgentReport::default());
+    let wanted =
+        vec![Want { name: "one".into(), request: Amounts::of(1_000, 1_000).into(), role: None }];
+    let effects = waiting.cluster.apply(Command::Want(waiting.batch, wanted));
+    assert_eq!(offers(&effects, waiting.batch.framework)[0].agent, waiting.agent);
+}
+
+#[test]
 fn a_lend_only_node_lends_what_is_idle_now_whatever_was_before() {
     let mut waiting = Waiting::new(true, 3_000);
     waiting.assert_says("crunch", &["no node can lend 3 CPUs", "until its agent reports"]);
-    assert_eq!(waiting.report((3_000, 100), AgentReport::default()), []);
-    let busy = "it can lend 0.8 CPUs (3 CPUs needed): other processes use 3 of its 4 CPUs now";
+    assert_eq!(waiting.report((2_000, 100), AgentReport::default()), []);
+    let busy = "it can lend 1.8 CPUs (3 CPUs needed): other processes use 2 of its 4 CPUs now";
     waiting.assert_says("crunch", &[busy, "ask for fewer CPUs"]);
     let offered = waiting.report((100, 3_000), AgentReport::default());
     waiting.cluster.launch(waiting.batch, &offered[0], "crunch", 3_000);
