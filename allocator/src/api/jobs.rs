@@ -24,8 +24,11 @@ use crate::{
     jobs::records::job_out,
 };
 use headroom_allocator_core::authorize::Thing;
-use headroom_jobs::engine::{ResolveError, Selected};
-use headroom_proto::v1::{self, jobs_server::Jobs};
+use headroom_jobs::{
+    engine::{ResolveError, Selected},
+    job::Job,
+};
+use headroom_proto::v1::{self, allocator_message::Message, jobs_server::Jobs};
 use headroom_server::log::AUDIT;
 use tonic::{Request, Response, Status};
 use tracing::info;
@@ -178,10 +181,17 @@ impl Jobs for JobService {
             (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
         let deleted = self.driver.change_jobs(move |jobs, _| {
             let record = jobs.engine.job(number).map(|job| job_out(job, &viewer));
+            let sandboxes = jobs.engine.job(number).map(Job::frameworks_by_node);
             jobs.engine.delete(number)?;
-            Ok(record.unwrap_or_default())
+            Ok((record.unwrap_or_default(), sandboxes.unwrap_or_default()))
         });
-        let deleted = deleted.await?;
+        let (deleted, sandboxes) = deleted.await?;
+        for (agent, frameworks) in sandboxes {
+            let framework_ids = frameworks.iter().map(ToString::to_string).collect();
+            let order = v1::DeleteSandboxes { epoch: self.driver.epoch().into(), framework_ids };
+            // On a node that is away, they expire as usual.
+            let _ = self.directory.tell(agent, Message::DeleteSandboxes(order));
+        }
         info!(target: AUDIT, job = number, "somebody deleted a job");
         Ok(Response::new(deleted))
     }

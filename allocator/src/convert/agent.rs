@@ -1,8 +1,12 @@
 //! Converts messages from agents and orders to them.
 
 use super::{
-    MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut, guard::guard_in, io::task_io_in,
-    measured, millis, owners::owners_in, plain, quality, reserved, task, wrong,
+    MAX_LABELS, MAX_NAME_BYTES, Wrong, amounts, at_most, cut,
+    guard::guard_in,
+    io::task_io_in,
+    measured, millis,
+    owners::{self, owners_in},
+    plain, quality, reserved, task, wrong,
 };
 use crate::convert::task_metadata;
 use headroom_allocator_core::{
@@ -319,6 +323,11 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
         max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
             .map(|cpus| (cpus * 1e3).round() as u64),
         lends_gpus: node.lends_gpus,
+        lends_for_ms: node.lends_for_ms,
+        free_disk_mib: node.free_disk_mib,
+        free_inodes: node.free_inodes,
+        owner_ports: owners::ports_in(&node.owner_ports)?,
+        owner_waits: node.owners.as_ref().and_then(owners::waits_in),
         images: node
             .images
             .into_iter()

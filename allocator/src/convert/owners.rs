@@ -1,12 +1,15 @@
 //! Converts what agents say of programs that others started. The core keeps it encoded.
 
 use super::{Wrong, at_most, cut, io::check_io, wrong};
+use headroom_allocator_core::{ports::Ports, report::OwnerWaits};
 use headroom_proto::v1;
 use prost::Message as _;
 use std::sync::Arc;
 
 /// Maximum number of rows from one agent.
 pub(crate) const MAX_OWNERS: usize = 256;
+/// Owners notice a wait of this length: the time that the kernel gives to a thread before another one.
+pub(crate) const NOTICED_WAIT_MS: f64 = 4.0;
 
 pub(crate) fn owners_in(mut given: v1::Owners) -> Result<Arc<[u8]>, Wrong> {
     let field = "report.node.owners";
@@ -33,6 +36,34 @@ fn metrics(of: &v1::Owners) -> impl Iterator<Item = f64> + '_ {
         [usage.cpus, usage.memory_mib].into_iter().chain(waits).chain(times).flatten()
     };
     [of.lent_cpu_s, of.idle_cpu_s].into_iter().chain(of.owners.iter().flat_map(of_owner))
+}
+
+/// `None`: no service's waits are measured.
+pub(crate) fn waits_in(given: &v1::Owners) -> Option<Arc<OwnerWaits>> {
+    let waits = given.owners.iter().filter_map(|owner| {
+        Some((longest_wait_ms(owner.wait_p99_ms, owner.wait_ms)?, &owner.name))
+    });
+    let (longest_ms, name) = waits.clone().max_by(|a, b| a.0.total_cmp(&b.0))?;
+    Some(Arc::new(OwnerWaits {
+        measured: waits.clone().count(),
+        waited: waits.filter(|(ms, _)| *ms >= NOTICED_WAIT_MS).count(),
+        longest_ms,
+        longest_owner: cut(name.clone()),
+    }))
+}
+
+/// The 99th percentile of an owner's single waits for a CPU. One that slept had none, and did not wait.
+pub(crate) fn longest_wait_ms(p99_ms: Option<f64>, total_ms: Option<f64>) -> Option<f64> {
+    p99_ms.or(total_ms.filter(|total_ms| *total_ms == 0.0))
+}
+
+pub(crate) fn ports_in(given: &[v1::PortRange]) -> Result<Ports, Wrong> {
+    let field = "report.node.owner_ports";
+    at_most(field, given.len(), headroom_proto::MAX_OWNER_PORT_RANGES)?;
+    let range = |it: &v1::PortRange| u16::try_from(it.first).ok().zip(u16::try_from(it.last).ok());
+    let ranges: Option<Vec<_>> = given.iter().map(range).collect();
+    let ports = ranges.and_then(|ranges| Ports::from_ranges(&ranges));
+    ports.ok_or_else(|| wrong(field, "has a range that is none"))
 }
 
 /// What a report had. `None`: nothing.

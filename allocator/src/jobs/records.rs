@@ -9,6 +9,7 @@ use crate::convert::{
     amounts::amounts_out,
     task::{reason_out, state_out, state_seen},
 };
+use headroom_allocator_core::tasks::Eviction;
 use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::TaskState};
 use headroom_client::exit_code;
 use headroom_jobs::{
@@ -69,6 +70,12 @@ pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
         usage: Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills },
         results_kept_s: status.results_kept_s,
         was_warned: status.was_warned,
+        eviction: match status.evicted_disk_mib {
+            Some(held_mib) => {
+                Some(Eviction::DiskSpace { held_mib, held_inodes: status.evicted_inodes })
+            }
+            None => status.evicted_by_owner.then_some(Eviction::ByOwner),
+        },
         run_ms: status.run_ms,
         batch: status.batch.into_iter().map(batch_task).collect(),
         image_id: status.image_id,

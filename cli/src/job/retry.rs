@@ -53,6 +53,9 @@ pub(super) struct RestartArgs {
     /// New memory request
     #[arg(short, long, value_name = "SIZE", help_heading = CHANGES)]
     memory: Option<Memory>,
+    /// New disk request
+    #[arg(long, value_name = "SIZE", help_heading = CHANGES)]
+    disk: Option<Memory>,
     /// Run on lent resources only
     #[arg(long, help_heading = CHANGES)]
     revocable: bool,
@@ -93,6 +96,7 @@ pub(super) async fn restart(
     let (name, counts) = (&target.job.name, target.job.counts.unwrap_or_default());
     let is_changed = args.cpus.is_some()
         || args.memory.is_some()
+        || args.disk.is_some()
         || args.revocable
         || args.max_time.is_some()
         || !args.input_from.is_empty()
@@ -165,7 +169,9 @@ async fn changed(
     specification.only_revocable |= args.revocable;
     let job = specification.job.get_or_insert_default();
     if args.revocable && job.needs_guaranteed_ports() {
-        return Err(Failure::Usage(format!("{name} needs ports, and lent resources have none")));
+        return Err(Failure::Usage(format!(
+            "{name} publishes ports of a Docker container, which lent tasks cannot"
+        )));
     }
     if args.after.len() + args.after_any.len() > 0 {
         job.earlier = submit::earlier_jobs(client, &args.after, &args.after_any).await?;
@@ -221,6 +227,7 @@ fn change(one: &mut JobTask, args: &RestartArgs, uris: &[Uri]) {
     let resources = one.wanted.get_or_insert_default().resources.get_or_insert_default();
     resources.cpus = args.cpus.map_or(resources.cpus, Cpus::cpus);
     resources.memory_mib = args.memory.map_or(resources.memory_mib, Memory::mib);
+    resources.disk_mib = args.disk.map_or(resources.disk_mib, Memory::mib);
     let task = one.task.get_or_insert_default();
     task.max_completion_ms = args.max_time.map(duration::millis).or(task.max_completion_ms);
     task.limit_cpus = task.limit_cpus.map(|limit| limit.max(resources.cpus));

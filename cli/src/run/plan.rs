@@ -78,8 +78,8 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn of(args: &RunArgs) -> Result<Self, Failure> {
         let mut plan = Self::of_task(args.name.as_deref(), args.mode(), &args.task)?;
-        if args.task.revocable && plan.ports > 0 {
-            let text = "lent resources have no ports; leave out --revocable, --ports or --publish";
+        if args.task.revocable && args.task.docker.ports() > 0 {
+            let text = "lent tasks cannot publish ports; leave out --revocable, or use --ports with --network host";
             return Err(Failure::Usage(text.to_owned()));
         }
         if let Some(path) = &args.each_line {
@@ -195,6 +195,7 @@ impl Plan {
             kill_grace_ms: Some(duration::millis(args.grace)),
             container: args.docker.container().or_else(|| args.sandbox_image.container()),
             max_completion_ms: args.max_time.map(duration::millis),
+            accepts_isolation: !nix::unistd::geteuid().is_root(),
             ..TaskInfo::default()
         };
         let lease = match mode {
@@ -246,6 +247,7 @@ impl Plan {
             Some(group) => group.constraints.push(node),
             None => self.framework.constraints = vec![ConstraintGroup { constraints: vec![node] }],
         }
+        self.task.accepts_isolation = false;
         let Some(command) = &mut self.task.command else { return };
         command.argv.splice(0..0, in_directory(directory));
         // Without it a node that only lends isolates the task, and says so if that makes it fail.
@@ -426,8 +428,8 @@ mod tests {
     }
 
     #[test]
-    fn ports_on_lent_resources_are_refused() {
-        let args = parse(&["--revocable", "--ports=1", "true"]).expect("a line");
+    fn published_ports_on_lent_resources_are_refused() {
+        let args = parse(&["--revocable", "--docker=nginx", "--publish=80"]).expect("a line");
         assert_eq!(Plan::of(&args).expect_err("lent ports").code(), exit::USAGE);
     }
 

@@ -5,7 +5,7 @@ use crate::{sparse::is_default, stored::Stored};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    tasks::{Eviction, Reason, TaskState},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
@@ -46,6 +46,7 @@ pub struct Container {
     pub cause: Option<Cause>,
     pub results_kept_s: Option<u64>,
     pub was_warned: bool,
+    pub eviction: Option<Eviction>,
     /// Only if the node could run such tasks in a batch.
     pub run_ms: Option<u64>,
     /// The tasks of a batch that have started. No other one starts after this update.
@@ -106,6 +107,8 @@ pub struct Attempt {
     /// It has succeeded after the signal to save its checkpoint, so it may have stopped early.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_warned: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub eviction: Option<Eviction>,
     /// How often its task had started before, also in attempts that the history has dropped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub earlier_starts: u32,
@@ -143,6 +146,7 @@ impl Attempt {
             stored: Stored::default(),
             continues: false,
             was_warned: false,
+            eviction: None,
             earlier_starts: 0,
         }
     }

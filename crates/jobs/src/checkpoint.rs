@@ -169,6 +169,7 @@ impl Checkpoints {
             || attempt.was_warned
             || matches!(exit, Exit::Displaced | Exit::Killed | Exit::Continues)
             || attempt.exit_code == Some(EXIT_CODE)
+            || attempt.cause == Some(crate::attempt::Cause::DiskLimit)
             || matches!(
                 attempt.reason,
                 Reason::MaxCompletionTime

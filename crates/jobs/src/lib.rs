@@ -18,6 +18,7 @@ mod expiry;
 pub mod indices;
 pub mod job;
 pub mod kinds;
+mod lent_ports;
 pub mod limits;
 pub mod results;
 mod rollout;

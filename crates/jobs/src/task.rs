@@ -5,7 +5,7 @@ use crate::{checkpoint::Checkpoints, spec::TaskSpec};
 use headroom_allocator_core::{
     ids::{AgentId, TaskHandle},
     resources::Amounts,
-    tasks::Reason,
+    tasks::{Eviction, Reason},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,6 +95,14 @@ pub struct Task {
     /// The nodes of its last failures and moves, the latest last.
     #[serde(skip_serializing_if = "is_default")]
     pub failed_on: Vec<String>,
+    /// The nodes whose owners have killed it, the latest last.
+    #[serde(skip_serializing_if = "is_default")]
+    pub banned_on: Vec<String>,
+    /// The free disk that its node must have, since it was preempted for filling one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub needed_disk_mib: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub needed_inodes: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub cron: Option<Cron>,
     #[serde(skip_serializing_if = "is_default")]
@@ -114,6 +122,9 @@ impl Task {
             grown_memory_mib: None,
             unstartable_on: Vec::new(),
             failed_on: Vec::new(),
+            banned_on: Vec::new(),
+            needed_disk_mib: 0,
+            needed_inodes: 0,
             cron: None,
             learned: None,
             checkpoints: None,
@@ -150,11 +161,30 @@ impl Task {
         self.failed_on.push(hostname.to_owned());
     }
 
+    /// Keeps its next starts from meeting the same end.
+    pub(crate) fn note_eviction(&mut self, hostname: &str, eviction: Eviction) {
+        const MAX_BANNED_ON: usize = 16;
+        match eviction {
+            // It has needed more than it got, and nobody knows how much.
+            Eviction::DiskSpace { held_mib, held_inodes } => {
+                self.needed_inodes = u64::from(held_inodes) * 3 / 2;
+                self.needed_disk_mib = held_mib.saturating_add(held_mib / 2);
+            }
+            Eviction::ByOwner => {
+                self.banned_on.drain(..self.banned_on.len().saturating_sub(MAX_BANNED_ON - 1));
+                self.banned_on.push(hostname.to_owned());
+            }
+        }
+    }
+
     /// Has it begin anew, with what is known of its sizes and data.
     pub(crate) fn reset(&mut self) {
         self.counted_failures = 0;
         self.failures = None;
         self.unstartable_on.clear();
+        self.banned_on.clear();
+        self.needed_disk_mib = 0;
+        self.needed_inodes = 0;
         if let Some(checkpoints) = &mut self.checkpoints {
             checkpoints.forget_failed_starts();
         }

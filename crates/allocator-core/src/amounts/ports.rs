@@ -48,7 +48,16 @@ impl fmt::Display for Ports {
     }
 }
 
+/// The first and last port that lent tasks get. No offer has them, so lending takes none from guaranteed tasks.
+pub const LENT_PORTS: (u16, u16) = (20_000, 29_999);
+
 impl Ports {
+    /// All of [`LENT_PORTS`].
+    #[must_use]
+    pub fn for_lent_tasks() -> Self {
+        Self::from_ranges(&[LENT_PORTS]).unwrap_or_default()
+    }
+
     /// The union of `ranges`; `None` if one runs backwards or there are more than [`MAX_RANGES`].
     #[must_use]
     pub fn from_ranges(ranges: &[(u16, u16)]) -> Option<Self> {

@@ -1,7 +1,7 @@
 //! Tasks and executors enter: those that are launched together all, or none of them.
 
 use crate::{
-    amounts::{ids::TaskHandle, resources::Resources, time::Time},
+    amounts::{ids::TaskHandle, ports::Ports, resources::Resources, time::Time},
     machine::Machine,
     model::{
         accept::Placed,
@@ -92,7 +92,15 @@ impl Machine {
         };
         let mut parts = SmallVec::new();
         if of_executor.is_some() {
-            let taken = |(launch, named): &Placed| rest.take(&launch.request, named.as_ref());
+            let taken = |(launch, named): &Placed| {
+                let request = &launch.request;
+                if offer.revocable && !request.ports.is_empty() {
+                    let ports = request.ports.minus(&Ports::for_lent_tasks());
+                    return rest
+                        .take(&Resources { amounts: request.amounts, ports }, named.as_ref());
+                }
+                rest.take(request, named.as_ref())
+            };
             parts.extend(placed.iter().map_while(taken));
         }
         if let Some(of_executor) = of_executor

@@ -254,8 +254,18 @@ impl Machine {
             task.usage.forecast.memory_milli_mib = of.memory_milli_mib.map(|_| 0);
             peaks = peaks.minus(before).plus(task.guaranteed_peaks());
         }
+        let has_more_disk = |before: &AgentReport| {
+            report.free_disk_mib > before.free_disk_mib || report.free_inodes > before.free_inodes
+        };
+        if self.state.agents.at(slot).is_some_and(|agent| has_more_disk(&agent.report)) {
+            // A task may wait for that.
+            self.state.agents.dirty.insert(slot);
+        }
         self.state.agents.update_at(slot, |agent| {
-            report.owners = report.owners.take().or_else(|| agent.report.owners.take());
+            if report.owners.is_none() {
+                report.owners = agent.report.owners.take();
+                report.owner_waits = agent.report.owner_waits.take();
+            }
             agent.report = report;
             agent.reported = Some(now);
             agent.used = used;

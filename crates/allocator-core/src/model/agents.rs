@@ -46,6 +46,8 @@ pub struct Agents {
     special: SlotSet,
     /// When an agent leaves this set, frameworks that have waited may use it.
     refusing_results: SlotSet,
+    /// Agents that lend only at some hours.
+    with_hours: SlotSet,
 }
 
 impl Agents {
@@ -81,6 +83,7 @@ impl Agents {
         self.keeping.remove(slot);
         self.special.remove(slot);
         self.refusing_results.remove(slot);
+        self.with_hours.remove(slot);
         Some(agent)
     }
 
@@ -183,6 +186,13 @@ impl Agents {
             self.dirty.insert(slot);
         }
         self.refusing_results.set(slot, agent.report.refuses_results);
+        self.with_hours.set(slot, agent.report.lends_for_ms.is_some());
+    }
+
+    /// Whether any agent lends only at some hours.
+    #[must_use]
+    pub const fn have_lending_hours(&self) -> bool {
+        !self.with_hours.is_empty()
     }
 
     /// Agents with reserved resources.

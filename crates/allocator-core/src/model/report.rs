@@ -1,7 +1,7 @@
 //! What agents report of their nodes and tasks in each step.
 
 use crate::{
-    amounts::{ids::TaskHandle, resources::Amounts},
+    amounts::{ids::TaskHandle, ports::Ports, resources::Amounts},
     model::forecast::{DayPeak, Quality, Warmup},
 };
 use std::{collections::BTreeMap, ops::AddAssign, sync::Arc};
@@ -85,6 +85,17 @@ pub enum ImageState {
     Cached,
 }
 
+/// How long the services of a node have waited for a CPU.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct OwnerWaits {
+    pub measured: usize,
+    /// How many have waited so long that somebody could notice.
+    pub waited: usize,
+    /// The highest 99th percentile of one service's waits, and its name.
+    pub longest_ms: f64,
+    pub longest_owner: String,
+}
+
 /// One node over the last step.
 #[derive(Clone, Debug, Default)]
 pub struct AgentReport {
@@ -121,6 +132,15 @@ pub struct AgentReport {
     pub max_lent_cpus_milli: Option<u64>,
     /// Its operator has listed its GPUs for lending.
     pub lends_gpus: bool,
+    /// Time until its lending hours end. None: it lends at all hours.
+    pub lends_for_ms: Option<u64>,
+    /// What lent tasks can still write.
+    pub free_disk_mib: Option<u64>,
+    pub free_inodes: Option<u64>,
+    /// Those of the ports for lent tasks that its owners use.
+    pub owner_ports: Ports,
+    /// It comes with `owners`.
+    pub owner_waits: Option<Arc<OwnerWaits>>,
     pub images: BTreeMap<ImageKey, ImageState>,
     /// What has no CPU forecast yet. None: the agent is of a release that does not report it.
     pub cpu_warmup: Option<Warmup>,

@@ -27,6 +27,11 @@ pub struct Nodes {
     pub except: Vec<String>,
     /// Among them, those that have this image are preferred.
     pub image: Option<ImageKey>,
+    /// They must have so much free disk, as far as they report it.
+    pub free_disk_mib: u64,
+    pub free_inodes: u64,
+    /// Their lending hours must last so long.
+    pub lending_ms: u64,
 }
 
 impl Nodes {
@@ -89,7 +94,12 @@ impl fmt::Display for Request {
             1 => write!(f, ", a port")?,
             count => write!(f, ", {count} ports")?,
         }
-        let Some(Nodes { only, except, .. }) = self.nodes.as_deref() else { return Ok(()) };
+        let Some(Nodes { only, except, free_disk_mib, .. }) = self.nodes.as_deref() else {
+            return Ok(());
+        };
+        if *free_disk_mib > 0 {
+            write!(f, ", a node with {free_disk_mib} MiB of free disk")?;
+        }
         for (words, names) in [("on", only), ("not on", except)] {
             if !names.is_empty() {
                 write!(f, ", {words} {}", names.join(" or "))?;

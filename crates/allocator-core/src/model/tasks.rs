@@ -22,7 +22,7 @@ use std::{collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
 
 pub(crate) mod status;
 
-pub use status::{CheckResult, NotAState, Reason, TaskState, TaskStatus};
+pub use status::{CheckResult, Eviction, NotAState, Reason, TaskState, TaskStatus};
 
 pub(crate) fn whole_seconds(time: Duration) -> u32 {
     u32::try_from(time.as_secs()).unwrap_or(u32::MAX)

@@ -66,8 +66,7 @@ impl State {
     pub fn could_host(&self, id: FrameworkId, request: &Request, gang: Option<&Gang>) -> bool {
         let Some(framework) = self.frameworks.get(&id) else { return false };
         let slots = |agent: &Agent| {
-            let is_right = agent.standing == Standing::Active
-                && request.nodes.as_ref().is_none_or(|nodes| nodes.include(&agent.node.hostname));
+            let is_right = agent.standing == Standing::Active && agent.suits(request);
             let seats = self.seats.of(framework);
             let seats = seats.filter(|seat| {
                 is_right && seat.barrier(agent, self.settings.domain.as_ref()).is_none()
@@ -101,10 +100,7 @@ impl State {
                     self.agents.iter().map(move |agent| (agent, agent.free_of(revocable).amounts));
                 free.filter(move |(agent, free)| {
                     request.amounts.fits_in(*free)
-                        && request
-                            .nodes
-                            .as_ref()
-                            .is_none_or(|nodes| nodes.include(&agent.node.hostname))
+                        && agent.suits(request)
                         && seat.barrier(agent, self.settings.domain.as_ref()).is_none()
                 })
             },
@@ -297,9 +293,8 @@ impl State {
 
     /// Whether the agent is one of the nodes that a request names, if it does.
     pub(crate) fn is_at_right_node(&self, candidate: Candidate, request: &Request) -> bool {
-        request.nodes.as_ref().is_none_or(|nodes| {
-            self.agents.at(candidate.agent).is_some_and(|agent| nodes.include(&agent.node.hostname))
-        })
+        request.nodes.is_none()
+            || self.agents.at(candidate.agent).is_some_and(|it| it.suits(request))
     }
 
     /// Whether the agent has the ports of a request free. Lent resources have none.

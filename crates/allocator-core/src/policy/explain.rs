@@ -470,10 +470,25 @@ impl State {
             return barrier.to_string();
         }
         if request.nodes.as_ref().is_some_and(|nodes| nodes.except.contains(&agent.node.hostname)) {
-            return "the task avoids this node: starts have failed here, or its service has enough instances here".to_owned();
+            return "the task avoids this node: starts have failed here, the node's owner has killed it, or its service has enough instances here".to_owned();
         }
         if request.nodes.as_ref().is_some_and(|nodes| !nodes.include(&agent.node.hostname)) {
             return "the task is meant for other nodes".to_owned();
+        }
+        if let Some(nodes) = request.nodes.as_deref().filter(|_| !agent.suits(request)) {
+            let disk = [
+                (agent.report.free_disk_mib, nodes.free_disk_mib, "MiB"),
+                (agent.report.free_inodes, nodes.free_inodes, "inodes"),
+            ];
+            let shortage = disk.into_iter().find_map(|(free, needed, unit)| {
+                let free = free.filter(|free| *free < needed)?;
+                Some(format!(
+                    "the task has filled a disk before, so it needs {needed} {unit}, and {free} {unit} are free here"
+                ))
+            });
+            return shortage.unwrap_or_else(|| {
+                "its lending hours end before the task would finish".to_owned()
+            });
         }
         let role = &self.roles.get(seat.role).name;
         // Whether a decline hides it is asked of each wanted thing, and of all that is free otherwise.

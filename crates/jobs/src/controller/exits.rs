@@ -45,6 +45,9 @@ pub(super) fn settle(
     job.tasks.update(position, |task| {
         task.phase = Phase::Waiting;
         task.learn_sizes(spec, attempt.request);
+        if let Some(eviction) = attempt.eviction {
+            task.note_eviction(&attempt.hostname, eviction);
+        }
     });
     if is_excused {
         exit = Exit::Displaced;

@@ -5,6 +5,7 @@ use crate::{
     context::{Action, Context, Start},
     job::Job,
     kinds::{batch, gang},
+    lent_ports::LentPorts,
 };
 use headroom_allocator_core::{command::Command, effect::OfferMade, machine::DEFAULT_REFUSAL};
 use std::sync::Arc;
@@ -63,14 +64,22 @@ fn fill(job: &mut Job, cx: &mut Context<'_>, offer: &Arc<OfferMade>) -> bool {
     let mut starts = Vec::new();
     let mut due = requests::due(job, cx);
     due.reverse();
+    let agent = cx.state().agents.get(offer.agent);
+    let mut lent_ports = None;
     while let Some(position) = due.pop() {
         let request = nodes::request(job, cx, position);
         let resources = request.with_ports(&free.ports).filter(|taken| taken.fits_in(&free));
-        let Some(resources) =
-            resources.filter(|_| request.nodes.is_none_or(|nodes| nodes.include(hostname)))
-        else {
+        let Some(mut resources) = resources else { continue };
+        if !agent.is_some_and(|agent| agent.suits(&request)) {
             continue;
-        };
+        }
+        let port_count = job.spec().task(position).ports;
+        if offer.revocable && port_count > 0 {
+            let left = lent_ports.get_or_insert_with(|| LentPorts::of(cx.state(), offer.agent));
+            let seed = cx.machine.next_handle().number() + starts.len() as u64;
+            let Some(ports) = left.take(port_count, seed) else { continue };
+            resources.ports = ports;
+        }
         free = free.minus(&resources);
         let start = batch::make(job, cx, (offer, &resources), position).unwrap_or_else(|| Start {
             name: job.spec().task_id(position),

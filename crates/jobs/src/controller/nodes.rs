@@ -1,13 +1,19 @@
 //! The nodes that a task may start on.
 
-use crate::{context::Context, job::Job, kinds::gang, spec::Apart};
-use headroom_allocator_core::request::{Nodes, Request};
+use crate::{context::Context, job::Job, kinds::gang, spec::Apart, task::Task};
+use headroom_allocator_core::{
+    command::FrameworkInfo,
+    request::{Nodes, Request},
+    time::millis,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a task waits for a node without another instance of its service.
 const APART_FOR: Duration = Duration::from_secs(1);
 /// How long a retry waits for a node on which the task has not failed.
 const ELSEWHERE_FOR: Duration = Duration::from_secs(10);
+/// A task without a time limit prefers a node that lends for at least this long.
+const ASSUMED_RUN_TIME: Duration = Duration::from_secs(3_600);
 
 /// What a task requests, and where. It avoids the nodes that have failed only as long as another one could run it.
 pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
@@ -27,7 +33,46 @@ pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
             request = narrower;
         }
     }
-    request
+    within_lending_hours(job, cx, position, &request).unwrap_or(request)
+}
+
+/// The request for the nodes whose lending hours last until the task has finished. `None`: any node will do.
+fn within_lending_hours(
+    job: &Job,
+    cx: &Context<'_>,
+    position: usize,
+    request: &Request,
+) -> Option<Request> {
+    if !cx.state().agents.have_lending_hours() {
+        return None;
+    }
+    let time_limit = borrower(job, cx)?.terms.time_limit;
+    let would_fail = time_limit.is_some() && job.spec().task(position).no_requeue;
+    if !would_fail && job.has_waited(cx.now.time, position) >= ELSEWHERE_FOR {
+        return None;
+    }
+    let mut nodes = request.nodes.as_deref().cloned().unwrap_or_default();
+    nodes.lending_ms = millis(time_limit.unwrap_or(ASSUMED_RUN_TIME));
+    let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
+    could_host(job, cx, &request).then_some(request)
+}
+
+/// The job's framework, if it takes only lent resources.
+fn borrower<'a>(job: &Job, cx: &Context<'a>) -> Option<&'a FrameworkInfo> {
+    let info = &cx.state().frameworks.get(&job.framework?)?.info;
+    info.only_revocable.then_some(info)
+}
+
+fn could_host(job: &Job, cx: &Context<'_>, request: &Request) -> bool {
+    let gang = job.spec().gang.as_ref().map(|spec| gang::terms(job, spec));
+    job.framework.is_some_and(|id| cx.state().could_host(id, request, gang.as_ref()))
+}
+
+/// The task, or all ranks of its gang, which share one request.
+fn placed_together(job: &Job, position: usize) -> impl Iterator<Item = &Task> {
+    let positions =
+        if job.spec().gang.is_some() { 0..job.tasks.count() } else { position..position + 1 };
+    positions.map(|position| job.tasks.get(position))
 }
 
 /// Whether a node is left that has not failed to start the task.
@@ -36,12 +81,7 @@ pub(super) fn has_other(job: &Job, cx: &Context<'_>, position: usize) -> bool {
 }
 
 fn unstartable_on(job: &Job, position: usize) -> Vec<String> {
-    match job.spec().gang {
-        Some(_) => {
-            job.tasks.detailed(0).flat_map(|(_, task)| task.unstartable_on.clone()).collect()
-        }
-        None => job.tasks.get(position).unstartable_on.clone(),
-    }
+    placed_together(job, position).flat_map(|task| task.unstartable_on.clone()).collect()
 }
 
 /// `None`: no other node could ever run it.
@@ -58,9 +98,7 @@ fn without(
     // After a failover the failing node may be the first to return.
     let may_return = cx.machine.missing_agents().any(|agent| nodes.include(&agent.node.hostname));
     let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
-    let gang = job.spec().gang.as_ref().map(|spec| gang::terms(job, spec));
-    (may_return || cx.state().could_host(job.framework?, &request, gang.as_ref()))
-        .then_some(request)
+    (may_return || could_host(job, cx, &request)).then_some(request)
 }
 
 fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
@@ -84,9 +122,16 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     others.for_each(|launch| *counts.entry(&launch.node.hostname).or_insert(0) += 1);
     counts.retain(|_, count| Some(*count) >= max_per_node);
     let except = counts.into_keys().cloned().collect();
-    let nodes = Nodes { only, except, image: job.image(position) };
+    let mut nodes = Nodes { only, except, image: job.image(position), ..Nodes::default() };
+    for task in placed_together(job, position) {
+        nodes.except.extend(task.banned_on.iter().cloned());
+        nodes.free_disk_mib = nodes.free_disk_mib.max(task.needed_disk_mib);
+        nodes.free_inodes = nodes.free_inodes.max(task.needed_inodes);
+    }
+    let ports = job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec));
     Request {
-        any_ports: job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec)),
+        // Lent ports are not offered.
+        any_ports: if ports > 0 && borrower(job, cx).is_some() { 0 } else { ports },
         nodes: (nodes != Nodes::default()).then(|| Arc::new(nodes)),
         ..job.request(position).into()
     }

@@ -156,6 +156,7 @@ pub(crate) fn attempt(
         signal: status.signal,
         usage: container.usage,
         was_warned: container.was_warned,
+        eviction: container.eviction,
         results_expire_ms: container
             .results_kept_s
             .map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),

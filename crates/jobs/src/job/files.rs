@@ -10,8 +10,15 @@ use crate::{
     stored::Format8Results,
     task::Outcome,
 };
-use headroom_allocator_core::{ids::TaskHandle, tasks::TaskState, time::Time};
-use std::time::Duration;
+use headroom_allocator_core::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    tasks::TaskState,
+    time::Time,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A job has at most one event of each [`FileProblem`] in this time.
 const EVENT_INTERVAL: Duration = Duration::from_secs(30 * 60);
@@ -42,6 +49,19 @@ impl Job {
     /// The first results of a long array stay until the last ones are there.
     pub(crate) const fn may_expire_results(&self) -> bool {
         self.is_finished() || self.is_recurring()
+    }
+
+    /// Where its sandboxes are, as far as its history and its results tell.
+    #[must_use]
+    pub fn frameworks_by_node(&self) -> BTreeMap<AgentId, BTreeSet<FrameworkId>> {
+        let attempts =
+            self.attempts.newest_first().filter_map(|it| Some((it.agent?, it.framework)));
+        let results = self.results.all().map(|it| (it.agent, it.framework));
+        let mut by_node = BTreeMap::<_, BTreeSet<_>>::new();
+        for (agent, framework) in attempts.chain(results) {
+            by_node.entry(agent).or_default().insert(framework);
+        }
+        by_node
     }
 
     /// By position.

@@ -112,6 +112,7 @@ pub(crate) fn attempt_of(task: &BatchTask, launch: &Attempt) -> Attempt {
         state: TaskState::Finished,
         reason: Reason::None,
         cause: None,
+        eviction: None,
         message: String::new(),
         exit_code: Some(0),
         signal: None,

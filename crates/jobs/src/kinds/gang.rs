@@ -7,6 +7,7 @@ pub use layout::{environment, hostfile};
 use crate::{
     context::{Action, Context, Start},
     job::Job,
+    lent_ports::LentPorts,
     spec::GangSpec,
     task::{Outcome, Phase, Stage},
 };
@@ -115,6 +116,7 @@ pub(crate) fn launch(
         (request(job), ports(job, gang)),
         size,
         cx.machine.next_handle().number(),
+        |agent| LentPorts::of(cx.state(), agent),
     );
     if places.len() < terms(job, gang).at_least {
         return offers;

@@ -56,7 +56,7 @@ pub(super) async fn assemble(job: &mut Allocation) -> Result<Option<(Role, Accep
     job.addresses =
         env::var("HEADROOM_GANG_HOSTS").unwrap_or_default().split(',').map(str::to_owned).collect();
     let mut accepted = match connection::listen(job).await {
-        // Nobody holds a port for lent work, and its next start gets another one.
+        // An owner may have taken a lent port meanwhile, and the next start gets another one.
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && job.spec.summary.is_lent => {
             note("headroom: the port for the job's other nodes is taken");
             return Ok(None);

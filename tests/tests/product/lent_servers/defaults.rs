@@ -9,9 +9,7 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     ann.out("headroom run -v true 2>&1 | grep 'on lent resources'");
     let status = cluster.operator().run("headroom status --json").json();
     let all_cpus = format!("-c {}", status["agents"][0]["total"]["cpus"]);
-    for (flags, cause) in
-        [(&*all_cpus, "lends at most"), ("-m 950MiB", "lends at most"), ("--ports 1", "never lent")]
-    {
+    for (flags, cause) in [(&*all_cpus, "lends at most"), ("-m 950MiB", "lends at most")] {
         for mode in ["--queue", "--array 1-3", "--cron @yearly"] {
             let said = ann.out(&format!("headroom run {mode} {flags} true 2>&1"));
             assert!(said.contains("can never start") && said.contains(cause), "{flags}: {said}");
@@ -27,10 +25,6 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     cluster.operator().out("headroom lending off");
     ann.out(
         "headroom gang --size 2 --name pair -c 0.1 --queue true; headroom why pair | grep waits",
-    );
-    ann.fails(
-        "headroom run --queue -n web --ports 1 true; headroom job retry web --revocable",
-        "lent resources have none",
     );
     ann.out("headroom why node1 | grep 'only lends'");
 }

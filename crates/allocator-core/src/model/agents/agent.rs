@@ -15,6 +15,7 @@ use crate::{
         peaks::Peaks,
         record::KnownAgent,
         report::{AgentReport, UNKNOWN_RISK_MILLI, Usage},
+        request::Request,
         reservation::Parts,
         shared_gpus::{GpuNumber, SharedGpus},
     },
@@ -204,6 +205,17 @@ impl Agent {
     pub(crate) fn gpus_to_lend_milli(&self) -> u64 {
         let unheld = self.total.amounts.minus(self.held.amounts).with_whole_gpus();
         if self.lends_only && self.report.lends_gpus { unheld.gpus_milli() } else { 0 }
+    }
+
+    /// Whether it is one of the nodes that will do for a request.
+    #[must_use]
+    pub fn suits(&self, request: &Request) -> bool {
+        request.nodes.as_deref().is_none_or(|nodes| {
+            nodes.include(&self.node.hostname)
+                && self.report.free_disk_mib.is_none_or(|mib| mib >= nodes.free_disk_mib)
+                && self.report.free_inodes.is_none_or(|inodes| inodes >= nodes.free_inodes)
+                && self.report.lends_for_ms.is_none_or(|ms| ms >= nodes.lending_ms)
+        })
     }
 
     /// Its risk of a reclaim, as placement counts it.

@@ -42,6 +42,16 @@ impl TaskState {
     }
 }
 
+/// A preemption that would happen again on the same node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Eviction {
+    /// The node's disk was full, and the task held so much of it.
+    DiskSpace { held_mib: u64, held_inodes: u32 },
+    /// The node's owner has killed the task.
+    ByOwner,
+}
+
 /// Why a task is in its state. The numbers are those of `headroom.v1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {

@@ -68,7 +68,9 @@ impl State {
     pub(super) fn lent_shortage(&self, now: Time, agent: &Agent, request: &Request) -> Shortage {
         let (wanted, free) = (request.amounts, agent.free_revocable());
         if request.needs_ports() {
-            return Shortage::because("it lends no ports");
+            return Shortage::because(
+                "it lends ports only to jobs that take nothing but lent resources",
+            );
         }
         if let Some(reason) = lacks_gpus(agent, wanted) {
             return Shortage::because(reason);
@@ -175,8 +177,8 @@ impl State {
                 "`headroom doctor` on a node says how to get them",
             ),
             Some(Obstacle::Ports) => (
-                "it needs ports, which are never lent".to_owned(),
-                "leave them out, or run it on guaranteed resources",
+                "it needs ports, which lent offers do not have".to_owned(),
+                "run it as a job with --revocable and without --publish, or on guaranteed resources",
             ),
             Some(Obstacle::Gpus) => {
                 (format!("no node lends {} GPUs", request.amounts.gpus()), LIST_GPUS)
@@ -240,7 +242,7 @@ impl State {
         let mut seats = self.seats.of(framework).filter(|seat| !seat.suppressed);
         agent.takes_work()
             && request.fits_in(&agent.total)
-            && request.nodes.as_ref().is_none_or(|nodes| nodes.include(&agent.node.hostname))
+            && agent.suits(request)
             && seats.any(|seat| {
                 self.accepts(seat, true)
                     && self.may_lend_to(seat.role)

@@ -1,17 +1,13 @@
 //! Who runs where: the ranks, addresses and ports of a gang's tasks, and the variables that tell them.
 
-use crate::context::Rank;
+use crate::{context::Rank, lent_ports::LentPorts};
 use headroom_allocator_core::{
     effect::OfferMade,
-    ids::OfferId,
+    ids::{AgentId, OfferId},
     request::Request,
     resources::{Amounts, Resources},
 };
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
-
-/// Lent resources have no ports, so such a gang uses ports from here on that nobody holds for it.
-const FIRST_UNHELD_PORT: u64 = 20_000;
-const UNHELD_PORTS: u64 = 10_000;
 
 #[derive(Debug)]
 pub(super) struct Placed {
@@ -32,12 +28,13 @@ fn slots(offer: &OfferMade, (amounts, ports): (Amounts, u32)) -> impl Iterator<I
 }
 
 /// Puts up to `size` tasks on the offers, the node with the most first. `seed` differs from start to start, and
-/// decides which ports a gang on lent resources uses.
+/// decides which of a node's `lent_ports` a rank gets.
 pub(super) fn place(
     offers: &[Arc<OfferMade>],
     request: (Amounts, u32),
     size: usize,
     seed: u64,
+    lent_ports: impl Fn(AgentId) -> LentPorts,
 ) -> Vec<Placed> {
     let mut by_agent = BTreeMap::<_, Vec<_>>::new();
     for offer in offers {
@@ -53,24 +50,30 @@ pub(super) fn place(
         .into_iter()
         .enumerate()
         .flat_map(|(node, slots)| (0..).zip(slots).map(move |slot| (node, slot)));
+    let mut left = BTreeMap::new();
     let placed = |(rank, (node, (local_rank, slot))): (u64, (_, (_, _)))| {
-        let (offer, resources): (&Arc<OfferMade>, Resources) = slot;
-        // Handles count the ranks of all gangs, so that those that run together get different ports.
-        let unheld =
-            |extra| (FIRST_UNHELD_PORT + ((seed + rank) * 2 + extra) % UNHELD_PORTS) as u16;
-        let held = resources.ports.ranges();
+        let (offer, mut resources): (&Arc<OfferMade>, Resources) = slot;
+        // Each rank needs an address, also if its job has requested no port.
+        let mut ports = resources.ports.clone();
+        if ports.is_empty() {
+            let left = left.entry(offer.agent).or_insert_with(|| lent_ports(offer.agent));
+            ports = left.take(request.1.max(1), seed + rank)?;
+        }
+        if offer.revocable && request.1 > 0 {
+            resources.ports = ports.clone();
+        }
         let is_loopback = offer.node.ip.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let is_useless = offer.node.ip.is_empty() || is_loopback && !is_one_machine;
         let rank = Rank {
             address: if is_useless { &offer.node.hostname } else { &offer.node.ip }.clone(),
-            port: held.first().map_or(unheld(0), |range| range.0),
-            last_port: held.last().map_or(unheld(1), |range| range.1),
+            port: ports.ranges().first()?.0,
+            last_port: ports.ranges().last()?.1,
             node,
             local_rank,
         };
-        Placed { offer: offer.offer, resources, rank }
+        Some(Placed { offer: offer.offer, resources, rank })
     };
-    (0..size as u64).zip(all).map(placed).collect()
+    (0..size as u64).zip(all).map_while(placed).collect()
 }
 
 fn on_node(ranks: &[Rank], node: usize) -> usize {
@@ -119,7 +122,7 @@ pub fn hostfile(ranks: &[Rank]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{ids::AgentId, node::Node, ports::Ports};
+    use headroom_allocator_core::{node::Node, ports::Ports};
 
     fn offer(number: u64, cpus: u64, ip: &str) -> Arc<OfferMade> {
         let ports = Ports::from_ranges(&[(31_000, 31_009)]).unwrap();
@@ -144,10 +147,12 @@ mod tests {
     #[test]
     fn the_fullest_node_has_rank_0_and_each_rank_its_own_ports() {
         let offers = [offer(1, 1, "127.0.0.1"), offer(2, 2, "10.0.0.2")];
-        let ranks: Vec<_> = place(&offers, (Amounts::of(1_000, 1_000), 2), 4, 0)
-            .into_iter()
-            .map(|it| it.rank)
-            .collect();
+        let ranks: Vec<_> = place(&offers, (Amounts::of(1_000, 1_000), 2), 4, 0, |_| {
+            unreachable!("these offers have ports")
+        })
+        .into_iter()
+        .map(|it| it.rank)
+        .collect();
         assert_eq!(hostfile(&ranks), "10.0.0.2 slots=2\nn1 slots=1\n");
         let variables = BTreeMap::from(environment("g", &ranks, 1, 0));
         assert_eq!(variables["HEADROOM_GANG_HOSTS"], "10.0.0.2:31000,10.0.0.2:31002,n1:31000");
