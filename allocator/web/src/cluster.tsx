@@ -64,20 +64,20 @@ function Owners({ cluster }: { cluster: Cluster }): JSX.Element {
   }
   const verdict =
     owners.waited > 0
-      ? `${plural(owners.waited, "task")} of ${owners.measured} waited ${wait(owners.noticed_ms)} or longer for a CPU.`
+      ? `${plural(owners.waited, "owner")} of ${owners.measured} waited ${wait(owners.noticed_ms)} or longer for a CPU.`
       : wait(owners.wait_ms) === wait(0)
         ? "No. None waited for a CPU."
         : `No. None waited longer than ${wait(owners.wait_ms)} for a CPU.`;
   return (
     <Panel title="Did owners wait?" verdict={verdict} tone={owners.waited > 0 ? "warn" : "good"}>
       <ul class="rows">
-        {owners.longest.map((task) => (
-          <li key={task.framework + task.id}>
-            <a href={toTask(task)}>
-              <Name>{task.id}</Name>
+        {owners.longest.map((owner) => (
+          <li key={owner.agent_id + owner.framework + owner.id}>
+            <a href={owner.framework === "" ? toNode(owner.agent_id) : toTask(owner)}>
+              <Name>{owner.id}</Name>
             </a>
-            <span class="muted where">{task.host}</span>
-            <span class="value">{wait(task.wait_ms)}</span>
+            <span class="muted where">{owner.host}</span>
+            <span class="value">{wait(owner.wait_ms)}</span>
           </li>
         ))}
       </ul>

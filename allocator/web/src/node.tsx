@@ -32,7 +32,7 @@ function LastHour({ hour }: { hour: Series }): JSX.Element {
       {hasWaits ? (
         <Chart title="How long owners waited for a CPU" series={hour} curves={WAITS} as={wait} />
       ) : (
-        <p class="none">Waits for a CPU are not known: no guaranteed task was measured here, or the cluster has more than 5,000 tasks.</p>
+        <p class="none">Waits for a CPU are not known: no service or guaranteed task was measured here.</p>
       )}
     </div>
   );

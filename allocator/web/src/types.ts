@@ -28,7 +28,9 @@ export interface Reader {
 
 export interface Wait {
   id: string;
+  /** Empty for a service of the node. */
   framework: string;
+  agent_id: string;
   host: string;
   wait_ms: number;
 }

@@ -36,8 +36,9 @@ fn idle_cpus_are_lent_and_nothing_is_promised() {
     let here = std::env::current_dir().expect("a directory");
     assert_eq!((done.code, done.out), (0, format!("{}\n1\n", here.display())));
 
-    let refused = cluster.run(&["--ports", "1", "--timeout", "1s", "--", "true"]);
-    assert_eq!(refused.code, 125, "{}", refused.err);
+    let mut guaranteed = cluster.command(&["run", "--timeout", "1s", "--", "true"]);
+    let refused = guaranteed.env("HEADROOM_REVOCABLE", "0").output().expect("headroom");
+    assert_eq!(refused.status.code(), Some(125), "{refused:?}");
     let of = |name: &str| {
         let owners = cluster.node()["owners"].as_array().cloned().unwrap_or_default();
         owners.into_iter().find(|owner| owner["name"] == name)
@@ -53,6 +54,9 @@ fn idle_cpus_are_lent_and_nothing_is_promised() {
         };
         assert!(metrics.lines().any(is_one), "{name} is missing");
     }
+    let waits = || get_json(cluster.address(), "/page/cluster")["owners"].clone();
+    let waits = wait_for("the web UI", || Some(waits()).filter(|it| it["wait_ms"].is_number()));
+    assert_eq!(waits["longest"][0]["framework"], "", "a service: {waits}");
     drop(server);
     wait_for("the server is gone", || of("web-one").is_none().then_some(()));
 }

@@ -185,7 +185,8 @@ impl Shared {
 fn values(state: &State, scans_tasks: bool) -> Vec<(AgentId, Values)> {
     let of = |agent: &Agent| {
         let wait = scans_tasks.then(|| longest_wait(state, agent)).flatten();
-        (agent.id, values_of(agent, wait))
+        let of_services = agent.report.owner_waits.as_ref().map(|waits| waits.longest_ms);
+        (agent.id, values_of(agent, wait.into_iter().chain(of_services).reduce(f64::max)))
     };
     state.agents.iter().take(MAX_NODES).map(of).collect()
 }

@@ -1,19 +1,22 @@
-//! Whether owners wait for the CPUs that they reserved, and what lent work does meanwhile.
+//! Whether guaranteed tasks and the services of nodes wait for a CPU, and what lent work does meanwhile.
 
 use super::{bars::Sums, metric::Metric, strip::LentUse, top_k::Top};
-use crate::state::view::View;
+use crate::{
+    convert::owners::{NOTICED_WAIT_MS, longest_wait_ms},
+    state::view::View,
+};
 use headroom_allocator_core::{
+    agents::Agent,
     command::TaskUsage,
+    report::OwnerWaits,
     tasks::{Task, TaskState},
 };
 use serde::Serialize;
 
 /// Tasks that are named: at most.
 const MAX_NAMED: usize = 3;
-/// Owners notice a wait of this length, in milliseconds: the time that the kernel gives to a thread before another one.
-const NOTICED_MS: f64 = 4.0;
 
-/// The guaranteed tasks of the last step.
+/// The owners of the last step.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Owners {
     /// The longest wait for a CPU, but for one in a hundred of each task.
@@ -28,16 +31,24 @@ pub(super) struct Owners {
 
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Wait {
+    /// A task's ID, or a service's name.
     id: String,
+    /// Empty for a service.
     framework: String,
+    agent_id: String,
     host: String,
     wait_ms: f64,
 }
 
-/// The 99th percentile of a task's single waits for a CPU in the last step. A task that slept had
-/// none, and did not wait.
 pub(super) fn wait_ms(usage: &TaskUsage) -> Option<f64> {
-    usage.wait_p99_ms.or(usage.wait_ms.filter(|all| *all == 0.0))
+    longest_wait_ms(usage.wait_p99_ms, usage.wait_ms)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Owner<'a> {
+    Task(&'a Task),
+    /// The service of this node that waited longest.
+    Service(&'a Agent, &'a OwnerWaits),
 }
 
 /// All active tasks, counted in one pass.
@@ -47,7 +58,7 @@ pub(super) struct Work<'a> {
     pub(super) lent: usize,
     measured: usize,
     waited: usize,
-    waits: Top<f64, &'a Task>,
+    waits: Top<f64, Owner<'a>>,
     pub(super) lent_use: LentUse,
 }
 
@@ -70,6 +81,13 @@ impl<'a> Work<'a> {
             work.lent += usize::from(task.revocable);
             work.add_wait(task);
         }
+        for agent in view.state.agents.iter().filter(|agent| agent.connected) {
+            if let Some(services) = agent.report.owner_waits.as_deref() {
+                work.measured += services.measured;
+                work.waited += services.waited;
+                work.waits.offer(services.longest_ms, Owner::Service(agent, services));
+            }
+        }
         work
     }
 
@@ -77,29 +95,39 @@ impl<'a> Work<'a> {
         let is_owner = !task.revocable && task.state == TaskState::Running;
         let Some(wait_ms) = wait_ms(&task.usage).filter(|_| is_owner) else { return };
         self.measured += 1;
-        self.waited += usize::from(wait_ms >= NOTICED_MS);
-        self.waits.offer(wait_ms, task);
+        self.waited += usize::from(wait_ms >= NOTICED_WAIT_MS);
+        self.waits.offer(wait_ms, Owner::Task(task));
     }
 
     pub(super) fn owners(&self, view: &View) -> Owners {
         let why_not = match self.running - self.lent {
-            0 => "no owner runs a task",
+            0 => "no service or guaranteed task was measured",
             _ => "not measured",
         };
         let host = |task: &Task| {
             let agent = view.state.agents.get(task.agent);
             agent.map(|agent| agent.node.hostname.clone()).unwrap_or_default()
         };
-        let longest = self.waits.rows().map(|task| Wait {
-            id: view.history.task_id(task),
-            framework: task.framework.to_string(),
-            host: host(task),
-            wait_ms: wait_ms(&task.usage).unwrap_or_default(),
+        let longest = self.waits.rows().map(|owner| match *owner {
+            Owner::Task(task) => Wait {
+                id: view.history.task_id(task),
+                framework: task.framework.to_string(),
+                agent_id: task.agent.to_string(),
+                host: host(task),
+                wait_ms: wait_ms(&task.usage).unwrap_or_default(),
+            },
+            Owner::Service(agent, services) => Wait {
+                id: services.longest_owner.clone(),
+                framework: String::new(),
+                agent_id: agent.id.to_string(),
+                host: agent.node.hostname.clone(),
+                wait_ms: services.longest_ms,
+            },
         });
         Owners {
             wait_ms: Metric::of(self.waits.largest().copied(), why_not),
             waited: self.waited,
-            noticed_ms: NOTICED_MS,
+            noticed_ms: NOTICED_WAIT_MS,
             measured: self.measured,
             longest: longest.collect(),
         }
