@@ -84,3 +84,6 @@ pub const MAX_NETWORK_ENTRIES: u32 = 4096;
 
 /// The first two bytes of the loopback addresses at which a container reaches the other services of its job.
 pub const SERVICE_NETWORK: [u8; 2] = [127, 77];
+
+/// The index of a UDP port in the table of reserved ports is its number plus this. That of a TCP port is its number.
+pub const UDP_PORTS_AT: u32 = 1 << 16;

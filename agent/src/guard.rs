@@ -10,6 +10,7 @@ mod dying_cgroups;
 mod gap;
 pub(crate) mod kernel_tables;
 mod network;
+pub mod ports;
 mod report;
 mod state_file;
 

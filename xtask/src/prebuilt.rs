@@ -9,8 +9,11 @@ use sha2::{Digest, Sha256};
 use crate::workspace;
 
 /// Each binary of `agent-ebpf`, and the file that the agent embeds.
-pub(crate) const OBJECTS: [(&str, &str); 2] =
-    [("headroom-ebpf", "headroom.bpf.o"), ("headroom-containers-ebpf", "containers.bpf.o")];
+pub(crate) const OBJECTS: [(&str, &str); 3] = [
+    ("headroom-ebpf", "headroom.bpf.o"),
+    ("headroom-containers-ebpf", "containers.bpf.o"),
+    ("headroom-ports-ebpf", "ports.bpf.o"),
+];
 
 /// The contents of the note.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,6 +21,7 @@ mod object;
 mod offsets;
 mod pacing;
 mod page_reads;
+mod ports;
 mod sched;
 mod sockets;
 #[cfg(test)]
@@ -49,7 +50,7 @@ use object::{Settings, Size};
 pub use page_reads::SIGNAL_PAGE_READS;
 pub use sched::{NetworkBytes, RunTimes, SchedCounters, SchedHealth, SchedKey};
 pub use sockets::{SIGNAL_NETWORK, SIGNAL_PACING};
-pub(crate) use {filter::FilterPrograms, pacing::Pacing};
+pub(crate) use {filter::FilterPrograms, pacing::Pacing, ports::PortPrograms};
 
 /// Maximum number of rows in a map.
 pub const MAX_SLOTS: u32 = 1 << 16;

@@ -53,3 +53,24 @@ pub(crate) fn receive_with_descriptor(
     }
     Ok((received.bytes, descriptor))
 }
+
+/// The kernel's number for the network namespace of this process (Linux 5.14).
+pub(crate) fn network_namespace_cookie() -> io::Result<u64> {
+    const SO_NETNS_COOKIE: libc::c_int = 71;
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    let mut cookie = 0_u64;
+    let mut length = size_of_val(&cookie) as libc::socklen_t;
+    let value = (&raw mut cookie).cast();
+    // SAFETY: the kernel writes at most `length` bytes.
+    let got = unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            SO_NETNS_COOKIE,
+            value,
+            &raw mut length,
+        )
+    };
+    nix::errno::Errno::result(got)?;
+    Ok(cookie)
+}

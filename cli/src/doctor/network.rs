@@ -3,6 +3,7 @@
 use headroom_agent::{
     cgroup::{Controller, Hierarchy},
     config::{Config, Switch},
+    guard::ports::PortGuard,
     runtime::network::NetworkFilter,
 };
 use nix::unistd::geteuid;
@@ -15,7 +16,7 @@ const SOCKETS_LINUX: (u32, u32) = (5, 15);
 const BYTES_LINUX: (u32, u32) = (6, 3);
 const FIX: &str = "use your distribution's kernel, Linux 5.15 or later, with cgroup v2 mounted";
 
-pub(super) fn check(release: &str, config: &Config) -> [Finding; 3] {
+pub(super) fn check(release: &str, config: &Config) -> [Finding; 4] {
     let has_bytes = is_from(release, BYTES_LINUX);
     let found = if has_bytes { "bytes of tasks and owners" } else { "since Linux 6.3" };
     let cost = "no network bytes of tasks and owners; pacing does not need them";
@@ -36,7 +37,19 @@ pub(super) fn check(release: &str, config: &Config) -> [Finding; 3] {
     let cost = "isolated tasks can reach this machine's services and denied networks";
     let works = "keeps isolated tasks from this machine's services";
     let filter = Finding::new("network filter", lack.as_deref().unwrap_or(works));
-    [bytes, pacing, filter.or(lack.is_none(), cost, FIX)]
+    [bytes, pacing, filter.or(lack.is_none(), cost, FIX), port_guard(release, config)]
+}
+
+fn port_guard(release: &str, config: &Config) -> Finding {
+    let is_tried = config.guards_ports() && geteuid().is_root();
+    let try_it = || PortGuard::check().map_err(|error| error.to_string());
+    let lack = support(release).and_then(|()| if is_tried { try_it() } else { Ok(()) }).err();
+    let works = match config.guards_ports() {
+        true => "keeps lent tasks from the ports of this machine's services",
+        false => "applies with lend_only, isolation or owner_ports",
+    };
+    let cost = "a lent task can take the port of a service while that restarts";
+    Finding::new("port guard", lack.as_deref().unwrap_or(works)).or(lack.is_none(), cost, FIX)
 }
 
 fn support(release: &str) -> Result<(), String> {

@@ -27,7 +27,9 @@ use tokio::{sync::OnceCell, task::spawn_blocking};
 
 pub use cgroups::Confinement;
 pub use container_id::confined_container_id;
-pub use sock_diag::{Socket, canonical, identify, identify_listener};
+pub use sock_diag::{
+    BoundSocket, Listing, Socket, bound_sockets, canonical, identify, identify_listener,
+};
 
 /// Recognises the callers of one listening socket. Cheap to clone.
 #[derive(Clone, Debug)]

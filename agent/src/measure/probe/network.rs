@@ -20,7 +20,7 @@ use super::{
     object,
     offsets::{self, CGROUP, Field, Offsets},
 };
-use crate::sys::bpf::attached;
+use crate::sys::bpf::{self, attached};
 
 /// The programs that count bytes. Each has the name of its tracepoint.
 const BYTE_PROGRAMS: [&str; 2] = ["sock_send_length", "sock_recv_length"];
@@ -73,6 +73,7 @@ impl CgroupProgram {
         let loaded = match ebpf.program_mut(name) {
             Some(Program::CgroupSkb(program)) => program.load(),
             Some(Program::CgroupSockAddr(program)) => program.load(),
+            Some(Program::CgroupSock(program)) => program.load(),
             Some(Program::SockOps(program)) => program.load(),
             _ => return Err(missing(name)),
         };
@@ -83,6 +84,11 @@ impl CgroupProgram {
     /// The program stays when the agent exits, and replaces that of an earlier agent.
     pub(super) fn attach(&self, cgroup: &Path) -> io::Result<()> {
         attached::replace(&self.fd, self.name, self.hook, cgroup)
+    }
+
+    /// The program stays only while the result is open.
+    pub(super) fn link(&self, cgroup: &Path) -> io::Result<OwnedFd> {
+        bpf::link(&self.fd, self.hook, &std::fs::File::open(cgroup)?)
     }
 
     /// Whether the cgroup has this program, or that of an earlier agent.

@@ -29,6 +29,12 @@ pub(crate) fn replace(
     others.iter().try_for_each(|(_, other)| detach(other, hook, &cgroup))
 }
 
+/// Detaches all programs of this name.
+pub(crate) fn remove(name: &str, hook: bpf_attach_type, cgroup: &Path) -> io::Result<()> {
+    let cgroup = File::open(cgroup)?;
+    named(name, hook, &cgroup)?.iter().try_for_each(|(_, program)| detach(program, hook, &cgroup))
+}
+
 /// Whether a program of this name is attached to the cgroup itself.
 pub(crate) fn exists(name: &str, hook: bpf_attach_type, cgroup: &Path) -> io::Result<bool> {
     Ok(!named(name, hook, &File::open(cgroup)?)?.is_empty())

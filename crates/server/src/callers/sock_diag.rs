@@ -1,12 +1,13 @@
-//! Asks the kernel for the socket at the other end of a connection (`sock_diag(7)`). This needs no
+//! Asks the kernel for the socket at the other end of a connection, or for all of them (`sock_diag(7)`). This needs no
 //! rights.
 
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv, sendto, socket,
 };
 use std::{
+    io,
     net::{IpAddr, SocketAddr},
-    os::fd::AsRawFd as _,
+    os::fd::{AsRawFd as _, OwnedFd},
 };
 
 /// `struct nlmsghdr`, `struct inet_diag_req_v2` and `struct inet_diag_msg` (linux/netlink.h,
@@ -18,12 +19,19 @@ const ANSWER_BYTES: usize = 72;
 const MAX_ANSWER_BYTES: usize = 4_096;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
+const NLM_F_DUMP: u16 = 0x300;
+const NLMSG_ERROR: u16 = 2;
+const NLMSG_DONE: u16 = 3;
+/// The kernel sends no larger piece of a list.
+const MAX_PIECE_BYTES: usize = 32_768;
 /// The attribute with the socket's cgroup (Linux 5.9).
 const INET_DIAG_CGROUP_ID: u16 = 21;
 const ANY_COOKIE: [u8; 8] = [0xff; 8];
 /// States of sockets (net/tcp_states.h).
 const TCP_SYN_SENT: u8 = 2;
 const TCP_SYN_RECV: u8 = 3;
+const TCP_TIME_WAIT: u8 = 6;
+const TCP_CLOSE: u8 = 7;
 const TCP_LISTEN: u8 = 10;
 
 /// A socket of this machine, in the network namespace of this process.
@@ -56,17 +64,114 @@ pub fn identify_listener(address: SocketAddr) -> Option<Socket> {
     found.socket.filter(|_| found.state == TCP_LISTEN)
 }
 
+/// Which sockets to list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// TCP listeners, and UDP sockets without a peer. This is cheap.
+    Servers,
+    /// Connections too, and since Linux 6.5 TCP sockets that are only bound.
+    All,
+}
+
+/// An open socket with a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BoundSocket {
+    pub is_tcp: bool,
+    pub port: u16,
+    /// No other socket has the same until the next boot.
+    pub cookie: u64,
+    /// As in [`Socket`].
+    pub cgroup: Option<u64>,
+}
+
+/// The TCP and UDP sockets in the network namespace of this process.
+///
+/// # Errors
+/// The kernel does not list them.
+pub fn bound_sockets(listing: Listing) -> io::Result<Vec<BoundSocket>> {
+    let mut sockets = Vec::new();
+    for (protocol, server_state) in
+        [(SockProtocol::Tcp, TCP_LISTEN), (SockProtocol::Udp, TCP_CLOSE)]
+    {
+        let states = match listing {
+            Listing::Servers => 1 << server_state,
+            Listing::All => !(1_u32 << TCP_TIME_WAIT),
+        };
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            let mut request = header(NLM_F_REQUEST | NLM_F_DUMP, family, protocol, states);
+            request.resize(HEADER_BYTES + REQUEST_BYTES, 0);
+            let is_tcp = protocol == SockProtocol::Tcp;
+            match dump(&request, |answer| sockets.extend(read_bound(answer, is_tcp))) {
+                // The module for UDP is optional, and so is IPv6.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound
+                        && (!is_tcp || family == AddressFamily::Inet6) => {}
+                done => done?,
+            }
+        }
+    }
+    Ok(sockets)
+}
+
+fn dump(request: &[u8], mut each: impl FnMut(&[u8])) -> io::Result<()> {
+    let netlink = send(request)?;
+    let mut piece = vec![0; MAX_PIECE_BYTES];
+    loop {
+        let length = recv(netlink.as_raw_fd(), &mut piece, MsgFlags::MSG_DONTWAIT)?;
+        let mut rest = &piece[..length];
+        while let Some(length) = u32_at(rest, 0).map(|length| length as usize) {
+            let answer = rest.get(..length.max(HEADER_BYTES)).ok_or(io::ErrorKind::InvalidData)?;
+            if matches!(u16_at(answer, 4), Some(NLMSG_DONE | NLMSG_ERROR)) {
+                return match u32_at(answer, HEADER_BYTES).unwrap_or(0).cast_signed() {
+                    0.. => Ok(()),
+                    errno => Err(io::Error::from_raw_os_error(-errno)),
+                };
+            }
+            each(answer);
+            rest = rest.get(answer.len().next_multiple_of(4)..).unwrap_or_default();
+        }
+    }
+}
+
+fn read_bound(answer: &[u8], is_tcp: bool) -> Option<BoundSocket> {
+    let Found { ends: [own, _], socket, .. } = read(answer)?;
+    let [low, high] = [44, 48].map(|at| u32_at(answer, HEADER_BYTES + at).map(u64::from));
+    Some(BoundSocket {
+        is_tcp,
+        port: own.port(),
+        cookie: low? | high? << 32,
+        cgroup: socket?.cgroup,
+    })
+}
+
 /// An IPv4 address as such, also where a socket for both families names it in IPv6.
 #[must_use]
 pub fn canonical(address: SocketAddr) -> SocketAddr {
     (address.ip().to_canonical(), address.port()).into()
 }
 
-fn ask(request: &[u8]) -> Option<Vec<u8>> {
+fn send(request: &[u8]) -> nix::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Datagram);
-    let netlink = socket(family, kind, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkSockDiag);
-    let netlink = netlink.ok()?;
-    sendto(netlink.as_raw_fd(), request, &NetlinkAddr::new(0, 0), MsgFlags::empty()).ok()?;
+    let netlink = socket(family, kind, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkSockDiag)?;
+    sendto(netlink.as_raw_fd(), request, &NetlinkAddr::new(0, 0), MsgFlags::empty())?;
+    Ok(netlink)
+}
+
+/// A request up to the socket's ID. `states`: a bit for each.
+fn header(flags: u16, family: AddressFamily, protocol: SockProtocol, states: u32) -> Vec<u8> {
+    let mut message = Vec::with_capacity(HEADER_BYTES + REQUEST_BYTES);
+    message.extend(((HEADER_BYTES + REQUEST_BYTES) as u32).to_ne_bytes());
+    message.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
+    message.extend(flags.to_ne_bytes());
+    // Sequence and port, which one request needs not.
+    message.extend([0; 8]);
+    message.extend([family as u8, protocol as u8, 0, 0]);
+    message.extend(states.to_ne_bytes());
+    message
+}
+
+fn ask(request: &[u8]) -> Option<Vec<u8>> {
+    let netlink = send(request).ok()?;
     let mut answer = vec![0; MAX_ANSWER_BYTES];
     // The kernel answers before `sendto` returns.
     let length = recv(netlink.as_raw_fd(), &mut answer, MsgFlags::MSG_DONTWAIT).ok()?;
@@ -81,16 +186,7 @@ fn request(ends: [SocketAddr; 2]) -> Option<Vec<u8>> {
         [SocketAddr::V6(_), SocketAddr::V6(_)] => AddressFamily::Inet6,
         _ => return None,
     };
-    let length = u32::try_from(HEADER_BYTES + REQUEST_BYTES).ok()?;
-    let mut message = Vec::with_capacity(HEADER_BYTES + REQUEST_BYTES);
-    message.extend(length.to_ne_bytes());
-    message.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
-    message.extend(NLM_F_REQUEST.to_ne_bytes());
-    // Sequence and port, which one request needs not.
-    message.extend([0; 8]);
-    message.extend([u8::try_from(family as i32).ok()?, SockProtocol::Tcp as u8, 0, 0]);
-    // All states.
-    message.extend([0xff; 4]);
+    let mut message = header(NLM_F_REQUEST, family, SockProtocol::Tcp, u32::MAX);
     ends.iter().for_each(|end| message.extend(end.port().to_be_bytes()));
     ends.iter().for_each(|end| message.extend(in_16_bytes(end.ip())));
     // Any interface.
