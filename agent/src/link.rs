@@ -18,6 +18,7 @@ pub mod uploader;
 pub(crate) mod uploads;
 
 use crate::{
+    guard::ports::PortGuard,
     link::{
         allocator_check::Stranger,
         directory_probe::DirectoryProber,
@@ -34,11 +35,13 @@ use crate::{
 };
 use headroom_agent_core::{
     link::{LinkSession, OldEpoch, Outage},
+    owner_ports,
     tasks::Input,
 };
+use headroom_allocator_core::ports::LENT_PORTS;
 use headroom_client::discovery::root_cause;
 use headroom_proto::{
-    MAX_LINK_MESSAGE_BYTES,
+    MAX_LINK_MESSAGE_BYTES, MAX_OWNER_PORT_RANGES,
     v1::{
         self as wire, agent_link_client::AgentLinkClient, agent_message::Message as Up,
         allocator_message::Message as Down,
@@ -164,6 +167,9 @@ pub struct Link {
     pub(crate) directories: DirectoryProber,
     pub(crate) uploads: uploads::Uploads,
     pub(crate) pulls: std::sync::Arc<pulls::Pulls>,
+    pub(crate) ports: Option<PortGuard>,
+    /// Takes the frameworks of deleted jobs.
+    pub(crate) deletions: mpsc::Sender<String>,
     /// As in `NodeReport`.
     pub(crate) lends_gpus: bool,
     /// What the agent's pages say of the link.
@@ -299,6 +305,7 @@ impl Link {
                     if let Some(node) = report.as_mut().and_then(|report| report.node.as_mut()) {
                         node.images = self.pulls.images();
                         node.lends_gpus = self.lends_gpus;
+                        node.owner_ports = self.ports.as_ref().map(owner_ports_out).unwrap_or_default();
                     }
                     report.map_or(Ok(()), |report| send(&up, Up::Report(report)))
                 }
@@ -414,7 +421,13 @@ impl Link {
                 ));
                 Ok(())
             }
+            Down::DeleteSandboxes(order) if self.session.obeys(order.epoch) => {
+                // If the queue is full, they expire.
+                order.framework_ids.into_iter().for_each(|id| _ = self.deletions.try_send(id));
+                Ok(())
+            }
             Down::Launch(_)
+            | Down::DeleteSandboxes(_)
             | Down::UploadFiles(_)
             | Down::AskDocker(_)
             | Down::OpenExec(_)
@@ -479,6 +492,15 @@ impl Link {
     fn order(&self, message: tasks::Message) -> Result<(), LinkError> {
         self.tasks.try_send(message).map_err(|_| LinkError::Behind("the task manager"))
     }
+}
+
+/// Only those that the allocator could give to lent tasks.
+fn owner_ports_out(guard: &PortGuard) -> Vec<wire::PortRange> {
+    let reserved = guard.reserved();
+    let lendable =
+        reserved.iter().filter(|port| (LENT_PORTS.0..=LENT_PORTS.1).contains(&port.number()));
+    let ranges = owner_ports::ranges(lendable.copied(), MAX_OWNER_PORT_RANGES).into_iter();
+    ranges.map(|(first, last)| wire::PortRange { first: first.into(), last: last.into() }).collect()
 }
 
 /// If the answer is lost, the caller asks again.

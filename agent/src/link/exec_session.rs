@@ -10,7 +10,9 @@ use crate::{
     runtime::{
         containers::{Layout, SupervisorSpec, batch::container_of, docker::Daemon},
         exec_streams::{self, Caller},
-        supervisor::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, exec_helper},
+        supervisor::{
+            COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, SupervisorHandle, exec_helper,
+        },
     },
     sandbox::archive::RESULT_PREFIX,
     state::checkpoint,
@@ -151,7 +153,16 @@ async fn enter(
     caller: &mut Caller,
 ) -> Result<i32, String> {
     helper.arg(dir).arg(exec_streams::term(&asked).unwrap_or_default()).arg(user).args(&asked.argv);
-    process::run(helper, asked.terminal, caller).await
+    let terminal = asked.terminal.map(|size| {
+        let init = SupervisorHandle::open(dir).ok().and_then(|supervisor| supervisor.init());
+        // The task cannot change its mounts, and its /dev is read-only.
+        let of_task = init.map(|pid| format!("/proc/{pid}/root/dev/pts/ptmx"));
+        process::Terminal {
+            size,
+            multiplexer: of_task.unwrap_or_else(|| "/dev/ptmx".into()).into(),
+        }
+    });
+    process::run(helper, terminal, caller).await
 }
 
 /// The container with the documents in `dir`, if it is this task's and runs.

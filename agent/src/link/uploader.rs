@@ -64,6 +64,8 @@ enum UploadError {
     NoSandbox,
     #[error("its checkpoint directory was deleted")]
     NoCheckpoint,
+    #[error("its node has deleted it after the first upload, because the disk was full")]
+    NoResult,
     #[error("the upload has failed: {0}")]
     Panic(#[from] JoinError),
     #[error(transparent)]
@@ -75,7 +77,7 @@ enum UploadError {
 impl UploadError {
     fn is_temporary(&self) -> bool {
         match self {
-            Self::NoSandbox | Self::NoCheckpoint => false,
+            Self::NoSandbox | Self::NoCheckpoint | Self::NoResult => false,
             Self::Panic(_) => true,
             Self::Pack(error) => error.is_temporary(),
             Self::Store(error) => {
@@ -214,6 +216,9 @@ impl Uploader {
             let uploader = Arc::clone(self);
             if self.order.kind() != wire::UploadKind::Checkpoint {
                 let listing = Listing::of_result(&root, &selection_in(path))?;
+                if listing.is_empty() && self.layout.has_stored_results(&container) {
+                    return Err(UploadError::NoResult);
+                }
                 transfers
                     .push(self.spawn(slots_for(&listing), uploader.send_result(listing)).await);
                 continue;

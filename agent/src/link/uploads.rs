@@ -14,7 +14,7 @@ use std::{io, time::Duration};
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 use tracing::warn;
 
-/// A stored checkpoint stays on its node for at least so long. If the answer is lost, the allocator asks again.
+/// A stored checkpoint or result stays on its node for at least so long. If the answer is lost, the allocator asks again.
 const RELEASE_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -43,7 +43,8 @@ impl Uploads {
             Err(error) => chunk.error = format!("the upload has failed: {error}"),
         }
         let _ = up.send(wire::AgentMessage { message: Some(Up::FileChunk(chunk)) }).await;
-        if order.kind() == wire::UploadKind::Checkpoint
+        let is_lent_result = order.kind() == wire::UploadKind::Results && order.is_lent;
+        if (is_lent_result || order.kind() == wire::UploadKind::Checkpoint)
             && let Ok(report) = report
         {
             // It must not keep the stream open.
@@ -51,7 +52,20 @@ impl Uploads {
             drop(up);
             sleep(RELEASE_DELAY).await;
             if link.upgrade().is_some_and(|up| !up.is_closed()) {
-                spawn_blocking(move || self.release_checkpoints(&order, &report));
+                let release =
+                    if is_lent_result { Self::release_results } else { Self::release_checkpoints };
+                spawn_blocking(move || release(&self, &order, &report));
+            }
+        }
+    }
+
+    fn release_results(&self, order: &wire::UploadFiles, report: &wire::UploadReport) {
+        for (upload, answer) in order.uploads.iter().zip(&report.answers) {
+            if answer.problem.is_empty()
+                && answer.warning.is_empty()
+                && let Some((_, id)) = logs::sandbox_of(&self.layout, upload)
+            {
+                self.layout.mark_stored(&id, answer.archives.len());
             }
         }
     }

@@ -6,9 +6,18 @@
 pub(crate) mod checksum;
 
 use crate::{
-    runtime::containers::Layout, sandbox::fetcher::Uri, sys::unix_socket::with_short_path,
+    runtime::{
+        containers::{Layout, SupervisorSpec},
+        supervisor::SPEC_FILE,
+    },
+    sandbox::fetcher::Uri,
+    state::checkpoint,
+    sys::unix_socket::with_short_path,
 };
-use headroom_agent_core::failure::{FailureCause, StartFailure};
+use headroom_agent_core::{
+    disk_space::Space,
+    failure::{FailureCause, StartFailure},
+};
 use headroom_server::store::{self as files, ObjectId, StoredObject};
 use std::{
     fs::{self, File},
@@ -102,6 +111,32 @@ pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
         let _ = fs::remove_file(file.id.path_in(&dir));
     }
     checksum::remove_orphans(layout);
+}
+
+/// Removes files that no container names, the oldest first, until `shortfall` is made up for. Returns what that has freed.
+pub(crate) fn free(layout: &Layout, shortfall: Space) -> Space {
+    let mut cached = files::scan(&layout.inputs());
+    if cached.is_empty() {
+        return Space::default();
+    }
+    let containers = fs::read_dir(layout.containers()).into_iter().flatten().flatten();
+    let specs = containers.filter_map(|dir| {
+        checkpoint::load::<SupervisorSpec>(&dir.path().join(SPEC_FILE)).ok().flatten()
+    });
+    let uris = specs.flat_map(|launch| launch.spec.uris);
+    let in_use: Vec<_> = uris.filter_map(|uri| ObjectId::of_uri(&uri.value)?.ok()).collect();
+    cached.retain(|file| !in_use.contains(&file.id));
+    cached.sort_by_key(|file| file.used);
+    let mut freed = Space::default();
+    for file in cached {
+        if shortfall.minus(freed) != Space::default()
+            && fs::remove_file(file.id.path_in(&layout.inputs())).is_ok()
+        {
+            freed = freed.plus(Space { bytes: file.bytes, inodes: 1 });
+        }
+    }
+    checksum::remove_orphans(layout);
+    freed
 }
 
 /// `files`: the least recently used first.

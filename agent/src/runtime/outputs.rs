@@ -87,6 +87,11 @@ impl Layout {
         self.outputs().join(format!("{id}.results"))
     }
 
+    /// That list has this name once the store has all results of a lent task.
+    pub(crate) fn stored_result_list(&self, id: &str) -> PathBuf {
+        self.outputs().join(format!("{id}.stored"))
+    }
+
     /// Removes what is kept of a container's outputs outside of its sandbox.
     pub(crate) fn remove_outputs(&self, id: &str) {
         for stream in STREAMS {
@@ -96,6 +101,7 @@ impl Layout {
         }
         let _ = fs::remove_file(self.cuts(id));
         let _ = fs::remove_file(self.result_list(id));
+        let _ = fs::remove_file(self.stored_result_list(id));
         self.forget_checkpoint(id);
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     config::Config,
     runtime::{
         caches::eviction::{self, CacheTrimmer, InUse},
-        containers::{Layout, free_and_floor},
+        containers::{Layout, free_and_floor, is_below_floor},
         inputs,
     },
     sandbox::{fetcher, spare},
@@ -22,14 +22,20 @@ use crate::{
 use clock_jump::Moment;
 use headroom_agent_core::retention::{Retention, Scan};
 use std::{
+    collections::BTreeSet,
     fs,
     time::{Duration, Instant, SystemTime},
 };
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::{
+    sync::mpsc,
+    time::{MissedTickBehavior, interval},
+};
 use tracing::{info, warn};
 
 /// Pause between two collections, as in Mesos.
 const PAUSE: Duration = Duration::from_secs(60);
+/// Frameworks of deleted jobs that wait for the thread, or for a container to end. The sandboxes of others expire.
+pub(crate) const MAX_DELETED: usize = 10_000;
 
 /// Removes old sandboxes and cached files, with the operator's limits.
 #[derive(Debug)]
@@ -39,6 +45,9 @@ pub struct SandboxCollector {
     headroom_percent: u64,
     cache_bytes: u64,
     floor_bytes: Option<u64>,
+    lends_only: bool,
+    /// Frameworks of deleted jobs that still have a container.
+    deleted: BTreeSet<String>,
     caches: CacheTrimmer,
     last_scan: Option<(Instant, Scan)>,
 }
@@ -52,31 +61,47 @@ impl SandboxCollector {
             headroom_percent: config.gc_disk_headroom_percent,
             cache_bytes: config.fetch().cache_bytes,
             floor_bytes: config.disk_floor_bytes(),
+            lends_only: config.lend_only,
+            deleted: BTreeSet::new(),
             caches: CacheTrimmer::new(config.layout(), config.cache_bounds()),
             last_scan: None,
         }
     }
 
-    /// Collects periodically, forever.
-    pub async fn run(mut self) {
+    /// Collects periodically, forever. `deletions`: the frameworks of deleted jobs.
+    pub async fn run(mut self, mut deletions: mpsc::Receiver<String>) {
         gc::close_to_groups(&self.layout);
         let mut rounds = interval(PAUSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            rounds.tick().await;
-            self.collect();
+            tokio::select! {
+                _ = rounds.tick() => self.collect(),
+                Some(framework) = deletions.recv() => {
+                    if !gc::remove_framework(&self.layout, &framework) && self.deleted.len() < MAX_DELETED {
+                        self.deleted.insert(framework);
+                    }
+                }
+            }
         }
     }
 
     fn collect(&mut self) {
+        self.deleted.retain(|framework| !gc::remove_framework(&self.layout, framework));
         self.follow_clock();
         if let Some((free, floor)) = free_and_floor(self.layout.state(), self.floor_bytes) {
             eviction::free(&self.layout, floor.minus(free), InUse::Stays);
         }
         self.caches.trim();
         spare::trim(&self.layout.spare_inputs());
+        let is_below_floor = is_below_floor(self.layout.state(), self.floor_bytes);
         let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
-        self.scan_if_due(Retention { scratch: max_age, results: self.delay }, Instant::now());
+        let retention = Retention {
+            scratch: max_age,
+            results: self.delay,
+            is_below_floor,
+            lends_only: self.lends_only,
+        };
+        self.scan_if_due(retention, Instant::now());
         self.layout.drop_old_links();
         let is_disk_full = max_age == MIN_AGE && self.delay > MIN_AGE;
         inputs::trim(&self.layout, if is_disk_full { 0 } else { self.cache_bytes });
@@ -132,7 +157,12 @@ mod tests {
         let state = tempfile::tempdir().unwrap();
         let config = Config { state_dir: state.path().into(), ..Config::default() };
         let mut collector = SandboxCollector::new(&config);
-        let retention = Retention { scratch: collector.delay, results: collector.delay };
+        let retention = Retention {
+            scratch: collector.delay,
+            results: collector.delay,
+            is_below_floor: false,
+            lends_only: false,
+        };
         let sandbox = |task: u32| config.layout().runs("A1", "F1", &task.to_string()).join("c1");
         (0..20).for_each(|task| fs::create_dir_all(sandbox(task)).unwrap());
         let start = Instant::now();

@@ -1,5 +1,6 @@
 //! Tells the watcher of disk space which lent tasks run.
 
+mod finished;
 mod watcher;
 
 use super::{Message, TaskManager};
@@ -62,6 +63,7 @@ impl TaskManager {
                 None => Vec::new(),
             },
             cgroup: container.cgroup().cloned(),
+            is_in_group: spec.outer().is_some(),
             is_docker: spec.docker.is_some(),
             limit_bytes: Some(requested_bytes).filter(|bytes| *bytes > 0 && has_own_limit),
         };

@@ -39,6 +39,12 @@ impl Space {
         Self { bytes, inodes: self.inodes.saturating_sub(other.inodes) }
     }
 
+    /// Whether it has fewer bytes or fewer inodes.
+    #[must_use]
+    pub const fn is_below(self, level: Self) -> bool {
+        self.bytes < level.bytes || self.inodes < level.inodes
+    }
+
     /// What lent tasks must leave free of a file system of this size. `configured_bytes`: 0 is no floor. It
     /// counts up to half of the size, because one setting serves large and small file systems.
     #[must_use]
@@ -48,6 +54,14 @@ impl Space {
         let inodes = (self.inodes / FLOOR_SHARE).min(MAX_FLOOR_INODES);
         Self { bytes, inodes: if bytes == 0 { 0 } else { inodes } }
     }
+}
+
+/// With less free space than this, finished lent tasks lose their scratch files and the node takes no more results. So
+/// neither keeps it at its floor, where it lends nothing.
+#[must_use]
+pub fn cleanup_level(floor: Space) -> Space {
+    const MAX_MARGIN_BYTES: u64 = 1 << 30;
+    floor.plus(Space { bytes: floor.bytes.min(MAX_MARGIN_BYTES), inodes: floor.inodes })
 }
 
 /// What must stay free of a file system that the kubelet watches, so that lent tasks go before it evicts pods.

@@ -8,6 +8,7 @@ const WHOLE_ATTEMPTS: usize = 3;
 const SCAN_PAUSE_PER_SANDBOX: Duration = Duration::from_millis(100);
 /// However many there are, a node scans them so often in the time for which scratch files stay.
 const MIN_SCANS_PER_RETENTION: u32 = 100;
+const FLOOR_SCAN_PAUSE: Duration = Duration::from_secs(30);
 
 /// Both times count from a task's exit.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +17,10 @@ pub struct Retention {
     pub scratch: Duration,
     /// Does not.
     pub results: Duration,
+    /// Then lent tasks lose the results that the store has too.
+    pub is_below_floor: bool,
+    /// Then all tasks are lent, and lose their scratch files below the floor.
+    pub lends_only: bool,
 }
 
 /// What is deleted of a sandbox.
@@ -37,13 +42,15 @@ impl Retention {
         results: impl FnOnce() -> Option<usize>,
     ) -> Deletion {
         let is_old = age > self.scratch;
-        if !is_old && later_attempts < WHOLE_ATTEMPTS {
+        let needs_space = self.is_below_floor && self.lends_only;
+        if !is_old && !needs_space && later_attempts < WHOLE_ATTEMPTS {
             return Deletion::Nothing;
         }
         match results() {
             Some(1..) if age <= self.results => Deletion::Scratch,
             _ if is_old => Deletion::Everything,
             Some(_) => Deletion::Scratch,
+            None if needs_space => Deletion::Scratch,
             None => Deletion::Nothing,
         }
     }
@@ -62,8 +69,9 @@ impl Scan {
     pub fn is_outdated(self, elapsed: Duration, retention: Retention) -> bool {
         let shortened_by = self.retention.scratch.saturating_sub(retention.scratch);
         let pause = SCAN_PAUSE_PER_SANDBOX * self.kept_sandboxes;
-        elapsed.saturating_add(shortened_by)
-            >= pause.min(retention.scratch / MIN_SCANS_PER_RETENTION)
+        retention.is_below_floor && elapsed >= FLOOR_SCAN_PAUSE
+            || elapsed.saturating_add(shortened_by)
+                >= pause.min(retention.scratch / MIN_SCANS_PER_RETENTION)
     }
 }
 
@@ -73,8 +81,11 @@ mod tests {
 
     #[test]
     fn many_sandboxes_are_scanned_less_often_unless_the_disk_fills() {
-        let retention =
-            |minutes| Retention { scratch: Duration::from_mins(minutes), results: Duration::MAX };
+        let retention = |minutes| Retention {
+            scratch: Duration::from_mins(minutes),
+            results: Duration::MAX,
+            is_below_floor: false,
+        };
         for (case, kept_sandboxes, before_min, now_min, pause_min) in [
             ("few", 500, 9_000, 9_000, 1),
             ("many", 6_000, 9_000, 9_000, 10),
@@ -91,9 +102,21 @@ mod tests {
     }
 
     #[test]
-    fn results_stay_until_they_expire() {
+    fn below_the_floor_lent_tasks_lose_their_scratch_files_but_not_their_output() {
+        let day = Duration::from_hours(24);
         let retention =
-            Retention { scratch: Duration::from_secs(60), results: Duration::from_secs(900) };
+            Retention { scratch: day, results: day, is_below_floor: true, lends_only: true };
+        let deletion = |results| retention.deletion(day / 2, 0, || results);
+        assert_eq!([None, Some(0), Some(1)].map(deletion), [Scratch; 3]);
+    }
+
+    #[test]
+    fn results_stay_until_they_expire() {
+        let retention = Retention {
+            scratch: Duration::from_secs(60),
+            results: Duration::from_secs(900),
+            is_below_floor: false,
+        };
         for (age_s, later_attempts, expected) in [
             (60, 2, [Nothing, Nothing, Nothing]),
             (60, 3, [Nothing, Scratch, Scratch]),

@@ -2,21 +2,16 @@
 
 use crate::runtime::exec_streams::{Caller, Outputs, PIECE_BYTES, columns_and_rows};
 use crate::runtime::supervisor::children;
-use crate::sys::file::resize_terminal;
+use crate::sys::file::{open_terminal, resize_terminal};
 use headroom_proto::v1::{TerminalSize, exec_output::Output};
 use nix::{
-    fcntl::OFlag,
-    pty::{grantpt, posix_openpt, ptsname_r, unlockpt},
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
 use std::{
-    fs::OpenOptions,
     io,
-    os::{
-        fd::OwnedFd,
-        unix::{fs::OpenOptionsExt as _, process::ExitStatusExt as _},
-    },
+    os::{fd::OwnedFd, unix::process::ExitStatusExt as _},
+    path::PathBuf,
     process::Stdio,
     time::Duration,
 };
@@ -41,10 +36,16 @@ struct Streams {
     terminal: Option<OwnedFd>,
 }
 
+pub(super) struct Terminal {
+    pub(super) size: TerminalSize,
+    /// An isolated task has its own.
+    pub(super) multiplexer: PathBuf,
+}
+
 /// Returns the exit code.
 pub(super) async fn run(
     command: std::process::Command,
-    terminal: Option<TerminalSize>,
+    terminal: Option<Terminal>,
     caller: &mut Caller,
 ) -> Result<i32, String> {
     attend(command.into(), terminal, caller)
@@ -54,11 +55,11 @@ pub(super) async fn run(
 
 async fn attend(
     mut command: Command,
-    size: Option<TerminalSize>,
+    terminal: Option<Terminal>,
     caller: &mut Caller,
 ) -> io::Result<i32> {
-    let Streams { stdin, stdout, stderr, terminal } = match size {
-        Some(size) => with_terminal(&mut command, size)?,
+    let Streams { stdin, stdout, stderr, terminal } = match terminal {
+        Some(terminal) => with_terminal(&mut command, &terminal)?,
         None => with_pipes(&mut command)?,
     };
     let mut child = command.kill_on_drop(true).spawn()?;
@@ -120,17 +121,10 @@ fn with_pipes(command: &mut Command) -> io::Result<Streams> {
     Ok(Streams { stdin, stdout, stderr: Some(stderr), terminal: None })
 }
 
-fn with_terminal(command: &mut Command, size: TerminalSize) -> io::Result<Streams> {
-    let master =
-        posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
-    grantpt(&master)?;
-    unlockpt(&master)?;
-    let mut options = OpenOptions::new();
-    let slave =
-        options.read(true).write(true).custom_flags(libc::O_NOCTTY).open(ptsname_r(&master)?)?;
+fn with_terminal(command: &mut Command, terminal: &Terminal) -> io::Result<Streams> {
+    let (master, slave) = open_terminal(&terminal.multiplexer)?;
     command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave);
-    let master = OwnedFd::from(master);
-    resize(&master, size);
+    resize(&master, terminal.size);
     Ok(Streams {
         stdin: pipe::Sender::from_owned_fd_unchecked(master.try_clone()?)?,
         stdout: pipe::Receiver::from_owned_fd_unchecked(master.try_clone()?)?,

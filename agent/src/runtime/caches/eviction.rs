@@ -2,7 +2,7 @@
 
 use super::children;
 use crate::{
-    runtime::containers::Layout,
+    runtime::{containers::Layout, inputs},
     sandbox::{
         cache_entry::{self, CONTENT},
         fetcher::image::layer_bytes,
@@ -81,10 +81,10 @@ pub(crate) enum InUse {
 
 /// Deletes entries at once, until `shortfall` is made up for. Returns what that has freed.
 pub(crate) fn free(layout: &Layout, shortfall: Space, in_use: InUse) -> Space {
-    let mut freed = Space::default();
-    if shortfall == freed {
-        return freed;
+    if shortfall == Space::default() {
+        return shortfall;
     }
+    let mut freed = inputs::free(layout, shortfall);
     let (paths, entries) = list(layout, |path, _| space_of(path).bytes);
     let may_go =
         |at: &usize| entries[*at].idle.is_some() || in_use == InUse::Goes && entries[*at].bytes > 0;

@@ -115,6 +115,11 @@ impl Sandboxes {
             .then(|| Self { dir: layout.container(&spec.id), all: all.collect() })
     }
 
+    /// Also those of tasks that have not started.
+    pub(crate) fn into_all(self) -> Vec<PathBuf> {
+        self.all
+    }
+
     /// That of the task which has started and has not succeeded.
     pub(crate) fn current(&self) -> Option<&PathBuf> {
         self.all.get(current_position(&self.dir, self.all.len())?)

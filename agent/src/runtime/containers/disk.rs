@@ -1,12 +1,18 @@
 //! Checks that the state directory has space for one more container.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    thread,
+};
 
-use headroom_agent_core::disk_space::{MIN_FREE_BYTES, Space, kubelet_floor};
-use nix::sys::statvfs::statvfs;
+use headroom_agent_core::disk_space::{MIN_FREE_BYTES, Space, cleanup_level, kubelet_floor};
+use nix::sys::{statfs, statvfs::statvfs};
 
 use super::ContainerError;
-use crate::sys::descriptors;
+use crate::{config::Config, sys::descriptors};
 
 /// Minimum number of free inodes for a launch. A container needs about ten.
 pub const MIN_FREE_INODES: u64 = 128;
@@ -33,18 +39,77 @@ pub(super) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
     Ok(())
 }
 
-impl crate::config::Config {
+impl Config {
     pub(crate) fn disk_floor_bytes(&self) -> Option<u64> {
         self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20))
     }
 }
 
-/// Whether further results may stay on the disk. They are never deleted early, so they must leave the node the same
-/// floor as lent tasks do.
+/// Whether further results may stay on the disk. They are never deleted early, so they must leave the node its floor.
+/// One that `lends_only` would run nothing at all there, so it stops before.
 #[must_use]
-pub fn can_keep_results(state: &Path, floor_bytes: Option<u64>) -> bool {
-    free_and_floor(state, floor_bytes)
-        .is_none_or(|(free, floor)| floor.minus(free) == Space::default())
+pub fn can_keep_results(state: &Path, floor_bytes: Option<u64>, lends_only: bool) -> bool {
+    if lends_only {
+        !needs_cleanup(state, floor_bytes)
+    } else {
+        !is_below_floor(state, floor_bytes)
+    }
+}
+
+/// Why a node lends nothing while [`Floors::is_any_undercut`].
+pub(crate) const BELOW_FLOOR: &str =
+    "a disk has less free space than lent tasks must leave (lent_disk_floor_mib)";
+
+/// The floor on each local file system that all lent tasks can write to.
+#[derive(Clone, Debug)]
+pub(crate) struct Floors {
+    state_dir: PathBuf,
+    floor_bytes: Option<u64>,
+    writable_paths: Arc<OnceLock<Vec<PathBuf>>>,
+}
+
+impl Floors {
+    pub(crate) fn new(config: &Config) -> Self {
+        let writable_paths = Arc::new(OnceLock::new());
+        let (found, all) = (Arc::clone(&writable_paths), config.writable_paths.clone());
+        if !all.is_empty() {
+            // Even the question whether a file system is remote can hang.
+            let find = move || found.set(all.into_iter().filter(|it| !is_remote(it)).collect());
+            let _ = thread::Builder::new().name("headroom-floors".into()).spawn(find);
+        }
+        Self {
+            state_dir: config.state_dir.clone(),
+            floor_bytes: config.disk_floor_bytes(),
+            writable_paths,
+        }
+    }
+
+    pub(crate) fn is_any_undercut(&self) -> bool {
+        let mut paths = self.writable_paths.get().into_iter().flatten().chain([&self.state_dir]);
+        paths.any(|path| is_below_floor(path, self.floor_bytes))
+    }
+}
+
+/// Polling such a file system is a request to a server, which may never answer.
+pub(crate) fn is_remote(path: &Path) -> bool {
+    const CEPH: i64 = 0x00c3_6400;
+    const CIFS: i64 = 0xff53_4d42;
+    const SMB2: i64 = 0xfe53_4d42;
+    const LUSTRE: i64 = 0x0bd0_0bd0;
+    statfs::statfs(path).is_ok_and(|found| {
+        let kind = found.filesystem_type();
+        [statfs::NFS_SUPER_MAGIC, statfs::FUSE_SUPER_MAGIC].contains(&kind)
+            || [CEPH, CIFS, SMB2, LUSTRE].contains(&(kind.0 as _))
+    })
+}
+
+pub(crate) fn is_below_floor(path: &Path, floor_bytes: Option<u64>) -> bool {
+    free_and_floor(path, floor_bytes).is_some_and(|(free, floor)| free.is_below(floor))
+}
+
+pub(crate) fn needs_cleanup(path: &Path, floor_bytes: Option<u64>) -> bool {
+    free_and_floor(path, floor_bytes)
+        .is_some_and(|(free, floor)| free.is_below(cleanup_level(floor)))
 }
 
 /// What is free on the file system of `path`, and what has to stay free.

@@ -43,9 +43,25 @@ impl Layout {
         kept
     }
 
+    /// Lets a lent task's results go when the disk is below its floor. `count`: how many of them the store has.
+    pub(crate) fn mark_stored(&self, id: &str, count: usize) {
+        if self.declared_results(id).is_some_and(|declared| declared.len() <= count) {
+            let _ = fs::rename(self.result_list(id), self.stored_result_list(id));
+        }
+    }
+
+    pub(crate) fn has_stored_results(&self, id: &str) -> bool {
+        self.stored_result_list(id).exists()
+    }
+
     /// `None`: the container's task has neither results nor temporary inputs.
     fn declared_results(&self, id: &str) -> Option<Vec<PathBuf>> {
-        match fs::read(self.result_list(id)) {
+        // In the order of the rename.
+        let read = fs::read(self.result_list(id)).or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => fs::read(self.stored_result_list(id)),
+            _ => Err(error),
+        });
+        match read {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             read => Some(
                 serde_json::from_slice(&read.unwrap_or_default())

@@ -65,7 +65,10 @@ impl Layout {
     ) -> io::Result<()> {
         let [_, evicted] = self.checkpoint_markers(id);
         if fs::remove_file(evicted).is_ok() {
-            return self.remove_scratch(sandbox, &[], remove_tree);
+            // The checkpoint has the results too, but `job fetch` takes partial ones from the node.
+            let results = self.kept_paths(id).filter(|_| is_stored).unwrap_or_default();
+            self.mark_stored(id, results.len());
+            return self.remove_scratch(sandbox, &results, remove_tree);
         }
         if is_stored {
             self.forget_checkpoint(id);

@@ -5,6 +5,7 @@ use crate::{
     sandbox::removal::remove_tree_gently,
 };
 use headroom_agent_core::retention::{Deletion, Retention};
+use headroom_allocator_core::names::name_error;
 use nix::sys::statvfs::statvfs;
 use std::{
     fs, io,
@@ -75,6 +76,12 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
                     let done = match retention
                         .deletion(age, later_attempts, || results.as_ref().map(Vec::len))
                     {
+                        Deletion::Nothing | Deletion::Scratch
+                            if retention.is_below_floor && layout.has_stored_results(&id) =>
+                        {
+                            let checkpoint = layout.unsaved_checkpoint(&id);
+                            layout.remove_scratch(&run, checkpoint.as_slice(), remove_tree_gently)
+                        }
                         Deletion::Nothing => Ok(()),
                         Deletion::Scratch => layout.remove_scratch(
                             &run,
@@ -101,6 +108,23 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
         }
     }
     collected
+}
+
+/// Removes all sandboxes of a framework, whatever their age. Returns false if one still has its container.
+pub(super) fn remove_framework(layout: &Layout, framework: &str) -> bool {
+    let agents = dirs(&layout.slaves()).into_iter().filter(|_| name_error(framework).is_none());
+    let executors =
+        agents.flat_map(|agent| dirs(&agent.join("frameworks").join(framework).join("executors")));
+    let mut is_done = true;
+    for sandbox in executors.flat_map(|executor| dirs(&executor.join("runs"))) {
+        let id = sandbox.file_name().unwrap_or_default().to_string_lossy();
+        if layout.container(container_of(&id)).exists() {
+            is_done = false;
+        } else if let Err(error) = remove_sandbox(layout, &sandbox, &id) {
+            tracing::warn!("cannot remove {}: {error}", sandbox.display());
+        }
+    }
+    is_done
 }
 
 fn remove_sandbox(layout: &Layout, sandbox: &Path, id: &str) -> io::Result<()> {
@@ -160,7 +184,11 @@ mod tests {
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
     fn collect(layout: &Layout, scratch: Duration, now: SystemTime) -> Collected {
-        super::collect(layout, Retention { scratch, results: WEEK }, now)
+        super::collect(
+            layout,
+            Retention { scratch, results: WEEK, is_below_floor: false, lends_only: false },
+            now,
+        )
     }
 
     #[test]
@@ -206,6 +234,8 @@ mod tests {
             files.each_ref().map(|file| file.exists())
         };
         layout.release_checkpoint(&run, "c1", false).unwrap();
+        layout.mark_stored("c1", 1);
+        assert!(!layout.has_stored_results("c1"));
         assert_eq!(left(), [true, true, true, true, true, false]);
         layout.release_checkpoint(&run, "c1", true).unwrap();
         assert_eq!(left(), [true, true, true, true, false, false]);
@@ -213,6 +243,10 @@ mod tests {
         fs::write(layout.outputs().join("c1.checkpoint"), "state").unwrap();
         layout.mark_evicted("c1");
         layout.release_checkpoint(&run, "c1", true).unwrap();
+        assert_eq!(left(), [true, true, true, true, false, false]);
+        let below_floor =
+            Retention { scratch: MIN_AGE, results: WEEK, is_below_floor: true, lends_only: false };
+        assert_eq!(super::collect(&layout, below_floor, SystemTime::now()).faults, [""; 0]);
         assert_eq!(left(), [false; 6]);
     }
 

@@ -3,11 +3,12 @@
 //! It sleeps while no lent task runs. Otherwise it polls free space, which is cheap, and scans the tasks' files
 //! only if they have a request or space is short. It keeps nothing that the next agent would need.
 
+use super::finished::Finished;
 use crate::{
     cgroup::{ContainerCgroup, enter_idle_io_class},
     config::Config,
     runtime::caches::eviction::{self, InUse},
-    runtime::containers::{Layout, batch::Sandboxes, free_and_floor},
+    runtime::containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
     sandbox::{
         removal::remove_tree,
         usage::{UNMEASURABLE, Usage, writable_layer},
@@ -15,12 +16,14 @@ use crate::{
     tasks::Message,
 };
 use headroom_agent_core::{
-    disk_space::{MIN_POLL_PAUSE, OVER_REQUEST, Space, has_grown, poll_pause, scan_pause, victims},
+    disk_space::{
+        MIN_POLL_PAUSE, OVER_REQUEST, Space, cleanup_level, has_grown, poll_pause, scan_pause,
+        victims,
+    },
     failure::FailureCause,
     status_update::Kill,
 };
-use headroom_allocator_core::tasks::Reason;
-use nix::sys::statfs;
+use headroom_allocator_core::tasks::{Eviction, Reason};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -40,6 +43,9 @@ const MAX_RELEASE_TIME: Duration = Duration::from_secs(10);
 /// The same after its files are deleted: file systems free blocks in the background.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
+/// What a fast writer fills in the shortest pause between two polls.
+const NEAR_BYTES: u64 = 1 << 30;
+
 /// A running lent task.
 #[derive(Debug)]
 pub(super) struct Watched {
@@ -49,6 +55,8 @@ pub(super) struct Watched {
     /// Its checkpoint directory, and the outputs that are saved with that.
     pub(super) checkpoint_paths: Vec<PathBuf>,
     pub(super) cgroup: Option<ContainerCgroup>,
+    /// Others of its group may still use its sandbox when it has exited.
+    pub(super) is_in_group: bool,
     pub(super) is_docker: bool,
     pub(super) limit_bytes: Option<u64>,
 }
@@ -65,6 +73,14 @@ impl Watched {
         layout.mark_evicted(&sandbox.file_name().unwrap_or_default().to_string_lossy());
         if let Err(error) = layout.remove_scratch(sandbox, &self.checkpoint_paths, remove_tree) {
             warn!("cannot empty {}: {error}", sandbox.display());
+        }
+    }
+
+    fn into_sandboxes(self) -> Vec<PathBuf> {
+        match self.batch {
+            _ if self.is_in_group => Vec::new(),
+            Some(batch) => batch.into_all(),
+            None => vec![self.sandbox],
         }
     }
 
@@ -102,6 +118,9 @@ struct Watcher {
     tasks: BTreeMap<u64, Box<Watched>>,
     /// Preempted tasks, whose files are deleted when they have exited.
     preempted: BTreeMap<u64, Box<Watched>>,
+    finished: Finished,
+    /// One task could take the disk to its floor, so each exit is handled at once.
+    is_near_floor: bool,
     /// No task is preempted until then, because space is being released.
     releasing_until: Instant,
     scanned: Instant,
@@ -132,6 +151,8 @@ pub(super) fn start(config: &Config, inbox: WeakSender<Message>) -> io::Result<S
             inbox,
             tasks,
             preempted,
+            finished: Finished::default(),
+            is_near_floor: true,
             releasing_until: now,
             scanned: now,
             scan_cost,
@@ -143,34 +164,25 @@ pub(super) fn start(config: &Config, inbox: WeakSender<Message>) -> io::Result<S
     Ok(changes)
 }
 
-/// Polling such a file system is a request to a server, which may never answer.
-fn is_remote(path: &Path) -> bool {
-    const CEPH: i64 = 0x00c3_6400;
-    const CIFS: i64 = 0xff53_4d42;
-    const SMB2: i64 = 0xfe53_4d42;
-    const LUSTRE: i64 = 0x0bd0_0bd0;
-    statfs::statfs(path).is_ok_and(|found| {
-        let kind = found.filesystem_type();
-        [statfs::NFS_SUPER_MAGIC, statfs::FUSE_SUPER_MAGIC].contains(&kind)
-            || [CEPH, CIFS, SMB2, LUSTRE].contains(&(kind.0 as _))
-    })
-}
-
 impl Watcher {
     fn run(mut self, queue: &Receiver<Change>) {
         let mut pause = MIN_POLL_PAUSE;
+        let mut has_more_to_clean = false;
         loop {
-            if self.tasks.is_empty() {
+            if self.tasks.is_empty() && !has_more_to_clean {
                 let Ok(change) = queue.recv() else { return };
                 self.apply(change);
             } else if let Ok(change) = queue.recv_timeout(pause) {
                 self.apply(change);
-                thread::sleep(MIN_POLL_PAUSE);
+                if !self.is_near_floor {
+                    thread::sleep(MIN_POLL_PAUSE);
+                }
             }
             queue.try_iter().for_each(|change| self.apply(change));
             if self.inbox.strong_count() == 0 {
                 return;
             }
+            has_more_to_clean = self.finished.clean_up(&self.layout, self.floor_bytes);
             if !self.tasks.is_empty() {
                 pause = self.poll();
             }
@@ -192,11 +204,14 @@ impl Watcher {
                 self.preempted.remove(&handle);
             }
             Change::Exited(handle, was_killed) => {
-                self.tasks.remove(&handle);
+                if let Some(task) = self.tasks.remove(&handle) {
+                    self.finished.add(task.into_sandboxes());
+                }
                 if let Some(task) = self.preempted.remove(&handle) {
                     if was_killed {
                         task.empty(&self.layout);
                     }
+                    self.finished.add(task.into_sandboxes());
                     self.releasing_until = Instant::now() + SETTLE_TIME;
                 }
             }
@@ -221,6 +236,9 @@ impl Watcher {
         let all = paths.iter().map(|(device, path)| (*device, path.as_path()));
         let all: BTreeMap<_, _> = all.filter_map(measure).collect();
         let shortfall = all.values().map(FileSystem::shortfall).fold(Space::default(), Space::plus);
+        let is_near =
+            |one: &FileSystem<'_>| one.free.minus(cleanup_level(one.floor)).bytes < NEAR_BYTES;
+        self.is_near_floor = all.values().any(is_near);
         let is_short = shortfall != Space::default() && self.releasing_until <= Instant::now();
         if !is_short {
             self.accepted_shortfall = Space::default();
@@ -290,14 +308,19 @@ impl Watcher {
         for (handle, space) in held.iter().filter(|(handle, _)| chosen.contains(handle)) {
             let why = format!(
                 "the node's disk at {} had only {} and {} inodes free, and the task held {} in {} \
-                 files; they are deleted, except for its output and its checkpoint",
+                 files; those in its sandbox are deleted, except for its output and its checkpoint",
                 disk.path.display(),
                 size(disk.free.bytes),
                 disk.free.inodes,
                 size(space.bytes),
                 space.inodes,
             );
-            let task = self.kill(*handle, Kill::new(Reason::Preempted, &why));
+            let is_known = space.bytes != UNMEASURABLE.bytes;
+            let eviction = is_known.then_some(Eviction::DiskSpace {
+                held_mib: space.bytes >> 20,
+                held_inodes: space.inodes.try_into().unwrap_or(u32::MAX),
+            });
+            let task = self.kill(*handle, Kill { eviction, ..Kill::new(Reason::Preempted, &why) });
             self.preempted.extend(task.map(|task| (*handle, task)));
             self.releasing_until = Instant::now() + MAX_RELEASE_TIME;
         }

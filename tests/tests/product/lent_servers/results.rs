@@ -42,7 +42,7 @@ fn a_full_disk_loses_scratch_files_and_takes_no_more_results() {
     );
     let root = cluster.nodes[0].shell("root");
     root.until("[ -z \"$(ls state/meta/containers)\" ]");
-    root.out("touch -d '-5 minutes' state/slaves/*/frameworks/*/executors/*/runs/*; cd state/filler; seq 19300 | xargs touch");
+    root.out("touch -d '-5 minutes' state/slaves/*/frameworks/*/executors/*/runs/*; cd state/filler; seq 18500 | xargs touch");
     // An agent collects sandboxes when it starts.
     cluster.join(0, "");
     let root = cluster.nodes[0].shell("root");
