@@ -8,20 +8,20 @@ pub mod reserved;
 
 pub use access::NodeAccess;
 pub use joined::JoinSettings;
-pub use lent_work::IsolationMode;
+pub use lent_work::{IsolationMode, PortRange};
 
 use crate::{
     cgroup::SwapPolicy,
     measure::probe::DEFAULT_SLOTS,
     runtime::{
         containers::{Layout, docker},
-        network::{MAX_POLICY_ENTRIES, Subnet},
+        network::Subnet,
         outputs::Rotation,
     },
     sandbox::fetcher::{Fetch, Proxies},
 };
 use clap::{Args, ValueEnum};
-use headroom_agent_core::{forecast, guard::Protection};
+use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
 use headroom_allocator_core::reservation::Parts;
 use headroom_client::discovery::{Allocators, settings_error};
 use headroom_server::log::Log;
@@ -175,18 +175,36 @@ pub struct Config {
     pub lent_max_cpus: Option<f64>,
     /// With `lend_only`: the GPUs that lent tasks may use, by the UUIDs that `nvidia-smi -L` shows. Default: none.
     pub lent_gpus: Vec<String>,
+    /// When the node lends, such as `["Mon-Fri 19:00-07:00", "Sat,Sun"]`. Default: always.
+    pub lending_hours: Option<Vec<Period>>,
+    /// The time zone of `lending_hours`, such as `"Europe/Berlin"`. Default: the system's.
+    pub lending_time_zone: Option<String>,
+    /// How long lent tasks may delay a shutdown of the machine to exit and save their checkpoints, in seconds; at most 75.
+    pub lent_shutdown_s: u64,
+    /// Ports that lent tasks cannot bind, besides those that owners have used: `[5432, "8000-8099"]`.
+    pub owner_ports: Vec<PortRange>,
+    /// Maximum number of TCP and UDP sockets that all lent tasks together open. Default: half of the ephemeral ports.
+    pub lent_sockets_limit: Option<u32>,
+    /// Whether isolated lent tasks may take the node's reserved huge pages.
+    pub lent_huge_pages: bool,
+    /// Whether core dumps of isolated lent tasks go to the node's crash handler.
+    pub lent_core_dumps: bool,
     /// The most swap that all lent tasks together may use, in MiB.
     pub lent_swap_mib: u32,
     /// The most swap that a task may use, in percent of its memory limit.
     pub task_swap_percent: u32,
     /// Whether lent tasks from other machines are isolated from the node; `"auto"` means on lend-only nodes.
+    /// `"strict"`: the node only lends, isolates every task, shows only system directories, and runs nothing as root.
     pub isolation: IsolationMode,
     /// What isolated tasks don't see, besides homes and `/run`.
     pub hidden_paths: Vec<PathBuf>,
+    /// With `isolation = "strict"`: what tasks may read besides system directories, including devices.
+    pub readable_paths: Vec<PathBuf>,
     /// Where isolated tasks may write, besides their own directories.
     pub writable_paths: Vec<PathBuf>,
     /// Whether an isolated Slurm job gets its submitter's home, if this node shares it with the submitter's machine.
-    pub share_homes: bool,
+    /// Default: yes, unless `isolation` is `"strict"`.
+    pub share_homes: Option<bool>,
     /// Ports of the node that isolated tasks may connect to.
     pub allowed_host_ports: Vec<u16>,
     /// Networks that isolated tasks cannot reach, besides link-local ones and Docker's bridges.
@@ -227,6 +245,9 @@ pub struct Config {
     pub package_cache_mib: u64,
     /// The agent's own log.
     pub log: Log,
+    /// Where the settings were read.
+    #[serde(skip)]
+    pub file: Option<PathBuf>,
 }
 
 impl Default for Config {
@@ -263,12 +284,20 @@ impl Default for Config {
             lent_disk_floor_mib: None,
             lent_max_cpus: None,
             lent_gpus: Vec::new(),
+            lending_hours: None,
+            lending_time_zone: None,
+            lent_shutdown_s: 30,
+            owner_ports: Vec::new(),
+            lent_sockets_limit: None,
+            lent_huge_pages: false,
+            lent_core_dumps: false,
             lent_swap_mib: 0,
             task_swap_percent: SwapPolicy::default().task_percent,
             isolation: IsolationMode::Auto,
             hidden_paths: Vec::new(),
+            readable_paths: Vec::new(),
             writable_paths: Vec::new(),
-            share_homes: true,
+            share_homes: None,
             allowed_host_ports: Vec::new(),
             denied_networks: Vec::new(),
             allowed_networks: Vec::new(),
@@ -288,6 +317,7 @@ impl Default for Config {
             image_cache_mib: 32_768,
             package_cache_mib: 10_240,
             log: Log::default(),
+            file: None,
         }
     }
 }
@@ -334,6 +364,10 @@ pub struct Flags {
     #[arg(long, env = "HEADROOM_LEND_ONLY")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lend_only: bool,
+    /// Isolation of lent tasks; strict also implies --lend-only [default: auto]
+    #[arg(long, env = "HEADROOM_ISOLATION", value_name = "MODE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationMode>,
     /// Resources reserved for roles: "cpus(web):2;mem(web):1024"
     #[arg(long, env = "HEADROOM_RESERVED", value_name = "RESOURCES")]
     pub reserved: Option<String>,
@@ -397,10 +431,10 @@ impl Config {
     }
 
     fn load_or(flags: &Flags, default_file: &Path) -> Result<Self, ConfigError> {
-        let read = |file: Option<&PathBuf>| match file {
-            Some(path) => Self::read(path),
-            None if default_file.exists() => Self::read(default_file),
-            None => Ok(Self::default()),
+        let read = |file: Option<&PathBuf>| {
+            let file = file.cloned().or_else(|| default_file.exists().then(|| default_file.into()));
+            let config = file.as_deref().map_or_else(|| Ok(Self::default()), Self::read)?;
+            Ok::<_, ConfigError>(Self { file, ..config })
         };
         let mut config = read(flags.config.as_ref())?;
         let state_dir = flags.state_dir.clone().unwrap_or_else(|| config.state_dir.clone());
@@ -413,6 +447,7 @@ impl Config {
         }
         config.overlay(&joined);
         config.overlay(flags);
+        config.lend_only |= config.is_strict();
         // Supervisors work in other directories.
         if let Ok(absolute) = std::path::absolute(&config.state_dir) {
             config.state_dir = absolute;
@@ -437,7 +472,7 @@ impl Config {
                 $(if let Some(value) = &flags.$field { self.$field = value.clone(); })*
             };
         }
-        take!(state_dir, cgroup_parent, file_reader, ebpf, reclaim, recover, protection);
+        take!(state_dir, cgroup_parent, file_reader, ebpf, reclaim, recover, protection, isolation);
         take!(forecast_target, forecast_horizon_s, forecast_young_s, reserved, docker_socket);
         self.allocator = flags.allocator.clone().or(self.allocator.take());
         self.region = flags.region.clone().or(self.region.take());
@@ -506,36 +541,11 @@ impl Config {
         }
     }
 
-    fn validate_lent_work(&self) -> Result<(), ConfigError> {
-        if let Some(cpus) = self.lent_max_cpus.filter(|cpus| !(0.01..=1e4).contains(cpus)) {
-            let reason = format!(
-                "{cpus} is not between 0.01 and 10000; `headroom lending off` stops lending"
-            );
-            return Err(ConfigError::Value { key: "lent_max_cpus", reason });
-        }
-        if self.lent_pids_limit == Some(0) {
-            let reason = "0 lets no lent task start; `headroom lending off` stops lending".into();
-            return Err(ConfigError::Value { key: "lent_pids_limit", reason });
-        }
-        for (key, count) in [
-            ("allowed_host_ports", self.allowed_host_ports.len()),
-            ("denied_networks", self.denied_networks.len()),
-            ("allowed_networks", self.allowed_networks.len()),
-        ] {
-            if count > MAX_POLICY_ENTRIES {
-                let reason = format!("{count} are set, at most {MAX_POLICY_ENTRIES} can be");
-                return Err(ConfigError::Value { key, reason });
-            }
-        }
-        lent_work::check_paths(&self.hidden_paths, &self.writable_paths)
-            .and_then(|()| lent_work::check_access(&self.access(), &self.attributes))
-            .map_err(|(key, reason)| ConfigError::Value { key, reason })
-    }
-
     /// Who may run on the node.
     #[must_use]
     pub fn access(&self) -> NodeAccess {
-        let (users, allow_root) = (self.allowed_users.clone(), self.allow_root);
+        let (users, allow_root) =
+            (self.allowed_users.clone(), self.allow_root && !self.is_strict());
         let allow_docker = self.allow_docker.unwrap_or(allow_root && users.is_none());
         NodeAccess { users, allow_root, allow_docker }
     }

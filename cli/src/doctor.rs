@@ -29,7 +29,7 @@ use serde::Serialize;
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Output, Tone};
-use crate::up::default_agent_dir;
+use crate::state_dirs::default_agent_dir;
 
 /// The first Linux that can run tasks: it has `pidfd_open`.
 const LEAST_LINUX: (u32, u32) = (5, 3);
@@ -140,6 +140,7 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
         .chain(has_slices.then(systemd))
         .chain(gpus())
         .chain(isolation::isolation(&config))
+        .chain(isolation::strictness(&config))
         .chain(unreadable)
         .collect();
     trials::mark_dependents(&mut findings);

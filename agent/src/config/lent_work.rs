@@ -1,11 +1,15 @@
 //! The settings that keep the work of others within bounds on this node.
 
-use super::access::NodeAccess;
-use crate::config::names::MAX_ATTRIBUTES;
+use super::{Config, ConfigError, access::NodeAccess};
+use crate::{config::names::MAX_ATTRIBUTES, runtime::network::MAX_POLICY_ENTRIES};
+use clap::ValueEnum;
+use headroom_agent_core::lending_hours::Hours;
 use headroom_allocator_core::allowed_users::PREFIX;
-use serde::Deserialize;
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
+    ops::RangeInclusive,
     path::{Component, Path, PathBuf},
 };
 
@@ -13,35 +17,151 @@ use std::{
 const MAX_PATHS: usize = 256;
 /// As useradd(8) allows, with room for a domain.
 const MAX_USER_BYTES: usize = 128;
+/// Systemd gives the agent 90 s to stop (deploy/systemd).
+const MAX_SHUTDOWN_S: u64 = 75;
+/// The kernel allocates a table of this size at once.
+const MAX_SOCKETS: u32 = 1 << 20;
+const MAX_PERIODS: usize = 256;
 
 /// Whether lent tasks from other machines are isolated from the node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum IsolationMode {
-    /// On a node that only lends.
+    /// On a node that only lends
     #[default]
     Auto,
     On,
     Off,
+    /// Every task, with only system directories, and none as root
+    Strict,
+}
+
+/// An entry of `owner_ports`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "toml::Value")]
+pub struct PortRange(pub RangeInclusive<u16>);
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is neither a port from 1 to 65535 nor a range such as \"8000-8099\"")]
+pub struct NotAPort(toml::Value);
+
+impl TryFrom<toml::Value> for PortRange {
+    type Error = NotAPort;
+
+    fn try_from(value: toml::Value) -> Result<Self, NotAPort> {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+        match [first, last].map(|port| port.trim().parse::<u16>()) {
+            [Ok(first @ 1..), Ok(last)] if first <= last => Ok(Self(first..=last)),
+            _ => Err(NotAPort(value)),
+        }
+    }
+}
+
+impl Config {
+    /// Whether `isolation` is `"strict"`.
+    #[must_use]
+    pub const fn is_strict(&self) -> bool {
+        matches!(self.isolation, IsolationMode::Strict)
+    }
+
+    /// `None`: the node lends at all hours.
+    ///
+    /// # Errors
+    /// The time zone is unknown.
+    pub fn hours(&self) -> Result<Option<Hours>, ConfigError> {
+        let Some(periods) = self.lending_hours.clone() else { return Ok(None) };
+        let zone = match &self.lending_time_zone {
+            None => TimeZone::system(),
+            Some(name) => TimeZone::get(name).map_err(|_| ConfigError::Value {
+                key: "lending_time_zone",
+                reason: format!("{name:?} is not among those of `timedatectl list-timezones`"),
+            })?,
+        };
+        Ok(Some(Hours { periods, zone }))
+    }
+
+    pub(super) fn validate_lent_work(&self) -> Result<(), ConfigError> {
+        self.hours()?;
+        self.check_bounds()
+            .and_then(|()| self.check_strict())
+            .and_then(|()| check_path_list("readable_paths", &self.readable_paths))
+            .and_then(|()| check_paths(&self.hidden_paths, &self.writable_paths))
+            .and_then(|()| check_access(&self.access(), &self.attributes))
+            .map_err(|(key, reason)| ConfigError::Value { key, reason })
+    }
+
+    fn check_bounds(&self) -> Checked {
+        const OFF: &str = "`headroom lending off` stops lending";
+        if let Some(cpus) = self.lent_max_cpus.filter(|cpus| !(0.01..=1e4).contains(cpus)) {
+            return Err(("lent_max_cpus", format!("{cpus} is not between 0.01 and 10000; {OFF}")));
+        }
+        if self.lent_pids_limit == Some(0) {
+            return Err(("lent_pids_limit", format!("0 lets no lent task start; {OFF}")));
+        }
+        if let Some(limit) = self.lent_sockets_limit.filter(|it| !(1..=MAX_SOCKETS).contains(it)) {
+            return Err((
+                "lent_sockets_limit",
+                format!("{limit} is not between 1 and {MAX_SOCKETS}"),
+            ));
+        }
+        if self.lent_shutdown_s > MAX_SHUTDOWN_S {
+            let reason = format!("{} is more than {MAX_SHUTDOWN_S}", self.lent_shutdown_s);
+            return Err(("lent_shutdown_s", reason));
+        }
+        if self.lending_hours.as_ref().is_some_and(Vec::is_empty) {
+            let reason = format!("the list is empty; remove it to lend at all hours; {OFF}");
+            return Err(("lending_hours", reason));
+        }
+        for (key, count, max) in [
+            ("allowed_host_ports", self.allowed_host_ports.len(), MAX_POLICY_ENTRIES),
+            ("denied_networks", self.denied_networks.len(), MAX_POLICY_ENTRIES),
+            ("allowed_networks", self.allowed_networks.len(), MAX_POLICY_ENTRIES),
+            ("owner_ports", self.owner_ports.len(), MAX_POLICY_ENTRIES),
+            ("lending_hours", self.lending_hours.as_ref().map_or(0, Vec::len), MAX_PERIODS),
+        ] {
+            if count > max {
+                return Err((key, format!("{count} are set, at most {max} can be")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_strict(&self) -> Checked {
+        if self.is_strict() && self.allow_docker == Some(true) {
+            let reason = "Docker containers can run as root, which isolation = \"strict\" forbids; remove one";
+            return Err(("allow_docker", reason.into()));
+        }
+        if !self.is_strict() && !self.readable_paths.is_empty() {
+            let reason = "it applies only with isolation = \"strict\"; set that, or remove it";
+            return Err(("readable_paths", reason.into()));
+        }
+        Ok(())
+    }
 }
 
 /// A setting's name, and what is wrong with it.
 type Checked = Result<(), (&'static str, String)>;
 
-pub(super) fn check_paths(hidden: &[PathBuf], writable: &[PathBuf]) -> Checked {
-    for (key, paths) in [("hidden_paths", hidden), ("writable_paths", writable)] {
-        if paths.len() > MAX_PATHS {
-            return Err((key, format!("{} are set, at most {MAX_PATHS} can be", paths.len())));
-        }
-        let is_plain = |path: &&PathBuf| {
-            let climbs = path.components().any(|step| step == Component::ParentDir);
-            path.is_absolute() && path.parent().is_some() && !climbs
-        };
-        if let Some(path) = paths.iter().find(|path| !is_plain(path)) {
-            let path = path.display();
-            return Err((key, format!("\"{path}\" must be a whole path below /, without `..`")));
-        }
+fn check_path_list(key: &'static str, paths: &[PathBuf]) -> Checked {
+    if paths.len() > MAX_PATHS {
+        return Err((key, format!("{} are set, at most {MAX_PATHS} can be", paths.len())));
     }
+    let is_plain = |path: &&PathBuf| {
+        let climbs = path.components().any(|step| step == Component::ParentDir);
+        path.is_absolute() && path.parent().is_some() && !climbs
+    };
+    match paths.iter().find(|path| !is_plain(path)) {
+        Some(path) => {
+            Err((key, format!("\"{}\" must be a whole path below /, without `..`", path.display())))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_paths(hidden: &[PathBuf], writable: &[PathBuf]) -> Checked {
+    check_path_list("hidden_paths", hidden)?;
+    check_path_list("writable_paths", writable)?;
     for path in writable {
         let shown = path.display();
         if hidden.contains(path) {
@@ -63,7 +183,7 @@ pub(super) fn check_paths(hidden: &[PathBuf], writable: &[PathBuf]) -> Checked {
     Ok(())
 }
 
-pub(super) fn check_access(access: &NodeAccess, attributes: &BTreeMap<String, String>) -> Checked {
+fn check_access(access: &NodeAccess, attributes: &BTreeMap<String, String>) -> Checked {
     let is_odd = |c: char| c == ',' || c.is_control();
     let is_name = |user: &str| (1..=MAX_USER_BYTES).contains(&user.len()) && !user.contains(is_odd);
     if let Some(user) = access.users.iter().flatten().find(|user| !is_name(user)) {

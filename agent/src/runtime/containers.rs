@@ -29,7 +29,9 @@ mod volume;
 
 pub use batch::BatchTask;
 pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance, Warning};
-pub(crate) use disk::free_and_floor;
+pub(crate) use disk::{
+    BELOW_FLOOR, Floors, free_and_floor, is_below_floor, is_remote, needs_cleanup,
+};
 pub use disk::{MIN_FREE_INODES, can_keep_results, free_for_launch};
 pub use error::ContainerError;
 pub use headroom_agent_core::disk_space::{MIN_FREE_BYTES, OVER_REQUEST};
@@ -41,6 +43,7 @@ pub(crate) use nesting::outer_sandbox;
 pub use nesting::{Nesting, Outer, Shared};
 pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
+pub(crate) use process::age_of;
 pub use remover::Remover;
 pub(crate) use results::{WORKING_DIR_ATTRIBUTE, is_output};
 pub use spec::{

@@ -15,11 +15,13 @@ mod check_run;
 mod checks;
 mod child;
 mod confinement;
+mod core_dumps;
 mod error;
 pub(crate) mod exec_helper;
 mod exit;
 mod fetch;
 mod handle;
+mod hours_end;
 mod identity;
 mod isolation;
 mod mounts;
@@ -38,14 +40,17 @@ pub use error::SupervisorError;
 pub use exit::KillRequest;
 pub use handle::SupervisorHandle;
 pub use identity::{Identity, boot_id};
-pub use isolation::{LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi};
+pub use isolation::{
+    LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
+};
 pub use spawner::{Spawner, is_spawner};
 pub use start::run_spawner;
 
 pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
 pub(crate) use check_results::CheckResults;
 pub(crate) use check_run::{run_check, timeout};
-pub(crate) use exit::{keep_room, requested_grace, write_exit};
+pub(crate) use exit::{keep_room, requested_grace, store_kill, write_exit};
+pub(crate) use hours_end::enforce_hours_end;
 pub(crate) use isolation::confine_helper;
 pub(crate) use pmi::Aborts;
 pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
@@ -60,6 +65,8 @@ pub const SUPERVISOR_FILE: &str = "supervisor.json";
 pub const STARTING_FILE: &str = "starting";
 /// The request to end the task, with its grace period.
 pub const KILL_FILE: &str = "kill.json";
+/// Why the task is killed, for the agent that reports its exit.
+pub(crate) const KILL_REASON_FILE: &str = "kill_reason.json";
 /// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
 pub const COPIED_FILE: &str = "copied";
 /// The last results of the task's checks, if there are any.

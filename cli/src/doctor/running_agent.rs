@@ -10,7 +10,7 @@ use headroom_allocator_core::explain::NO_CGROUPS;
 use headroom_proto::v1::{GuardResource, NodeReport};
 
 use super::Finding;
-use crate::{protection, up::default_agent_dir};
+use crate::{protection, state_dirs::default_agent_dir};
 
 /// The findings that only a running agent can confirm.
 pub(super) const GUARDS: [(&str, GuardResource); 4] = [

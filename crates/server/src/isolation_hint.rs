@@ -9,6 +9,7 @@ use std::{
 
 /// Tell an isolated task its [`Visibility`], as lists like PATH.
 const HIDDEN_VARIABLE: &str = "HEADROOM_HIDDEN_PATHS";
+const READABLE_VARIABLE: &str = "HEADROOM_READABLE_PATHS";
 const WRITABLE_VARIABLE: &str = "HEADROOM_WRITABLE_PATHS";
 /// As many as the kernel follows.
 const MAX_LINKS: usize = 40;
@@ -23,6 +24,7 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
 #[derive(Debug)]
 pub struct Visibility {
     pub hidden: Vec<PathBuf>,
+    pub readable: Vec<PathBuf>,
     pub writable: Vec<PathBuf>,
 }
 
@@ -33,19 +35,26 @@ impl Visibility {
         let paths = |name| {
             Some(env::split_paths(&env::var_os(name)?).filter(|path| path.is_absolute()).collect())
         };
-        Some(Self { hidden: paths(HIDDEN_VARIABLE)?, writable: paths(WRITABLE_VARIABLE)? })
+        Some(Self {
+            hidden: paths(HIDDEN_VARIABLE)?,
+            readable: paths(READABLE_VARIABLE).unwrap_or_default(),
+            writable: paths(WRITABLE_VARIABLE)?,
+        })
     }
 
     #[must_use]
-    pub fn variables(&self) -> [(String, String); 2] {
-        [(HIDDEN_VARIABLE, &self.hidden), (WRITABLE_VARIABLE, &self.writable)].map(
-            |(name, paths)| {
-                (
-                    name.to_owned(),
-                    paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(":"),
-                )
-            },
-        )
+    pub fn variables(&self) -> [(String, String); 3] {
+        [
+            (HIDDEN_VARIABLE, &self.hidden),
+            (READABLE_VARIABLE, &self.readable),
+            (WRITABLE_VARIABLE, &self.writable),
+        ]
+        .map(|(name, paths)| {
+            (
+                name.to_owned(),
+                paths.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(":"),
+            )
+        })
     }
 
     /// A sentence about `errors`, the last output of the task, if they fit its isolation. `resolve` says where a path
@@ -65,6 +74,9 @@ impl Visibility {
                 "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; its operator can add to writable_paths"
             ));
         }
+        if has(&["address already in use", "eaddrinuse"]) {
+            return Some("they cannot bind ports that its owners use; request some with --ports, and listen on $PORT0".to_owned());
+        }
         if has(&UNREACHABLE) && (has(&LOOPBACK) || names_this_machine(line)) {
             return Some("they cannot reach its local services".to_owned());
         }
@@ -78,11 +90,14 @@ impl Visibility {
         ))
     }
 
-    fn hiding(&self, path: &Path) -> Option<&PathBuf> {
+    /// The hidden directory that a path is in.
+    #[must_use]
+    pub fn hiding(&self, path: &Path) -> Option<&PathBuf> {
         let hidden = self.hidden.iter().filter(|hidden| path.starts_with(hidden)).max()?;
         let is_shared = self
             .writable
             .iter()
+            .chain(&self.readable)
             .any(|shared| path.starts_with(shared) && shared.starts_with(hidden));
         (!is_shared).then_some(hidden)
     }
@@ -128,8 +143,11 @@ mod tests {
 
     #[test]
     fn only_errors_that_fit_get_a_hint() {
-        let visibility =
-            Visibility { hidden: vec!["/home".into()], writable: vec!["/home/shared".into()] };
+        let visibility = Visibility {
+            readable: Vec::new(),
+            hidden: vec!["/home".into()],
+            writable: vec!["/home/shared".into()],
+        };
         let hint = |errors| visibility.hint(errors, Path::to_owned).unwrap_or_default();
         assert!(
             hint("touch: cannot touch '/srv/x': Read-only file system").contains("/home/shared")

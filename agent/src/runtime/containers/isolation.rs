@@ -2,6 +2,7 @@
 
 mod grants;
 pub mod local_proof;
+mod strict;
 
 use grants::DirectoryGrants;
 
@@ -50,6 +51,15 @@ pub struct Isolation {
     /// The home of its user's account, which may be a link to one of those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_home: Option<PathBuf>,
+    /// Only on a strict node: what stays visible in the hidden paths. The task can read nothing else but system
+    /// directories and its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub readable_paths: Option<Vec<PathBuf>>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub denies_huge_pages: bool,
+    /// The node's crash handler gets none of its core dumps.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub avoids_crash_handler: bool,
 }
 
 impl Isolation {
@@ -58,8 +68,18 @@ impl Isolation {
         self.writable_paths.iter().chain(&self.granted_home).chain(&self.granted_dir)
     }
 
+    /// All that the task can read, apart from where it may write. `None`: whatever it sees.
+    pub(crate) fn readable_dirs(&self) -> Option<Vec<PathBuf>> {
+        let listed = self.readable_paths.as_ref()?.iter().cloned();
+        Some(strict::SYSTEM_DIRS.iter().chain(&["/run"]).map(PathBuf::from).chain(listed).collect())
+    }
+
     pub(crate) fn visibility(&self) -> Visibility {
-        Visibility { hidden: self.hidden_paths.clone(), writable: self.shared().cloned().collect() }
+        Visibility {
+            hidden: self.hidden_paths.clone(),
+            readable: self.readable_paths.clone().unwrap_or_default(),
+            writable: self.shared().cloned().collect(),
+        }
     }
 }
 
@@ -75,31 +95,61 @@ pub(crate) struct IsolationPolicy {
 
 impl IsolationPolicy {
     pub(crate) fn new(config: &Config) -> Self {
-        let isolation = config.isolates().then(|| {
+        let isolation = Self::isolation_of(config);
+        if isolation.is_some() {
             config.path_problems().iter().for_each(|problem| warn!("{problem}"));
+        }
+        Self { isolation, grants: DirectoryGrants::new(config), is_allocator_remote: false }
+    }
+
+    fn isolation_of(config: &Config) -> Option<Isolation> {
+        config.isolates().then(|| {
             let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
             let hidden_paths = always.chain(config.hidden_paths.iter().cloned()).collect();
             Isolation {
                 hidden_paths,
                 writable_paths: config.writable_paths.clone(),
+                readable_paths: config.is_strict().then(|| config.readable_paths.clone()),
+                denies_huge_pages: !config.lent_huge_pages,
+                avoids_crash_handler: !config.lent_core_dumps,
                 ..Isolation::default()
             }
-        });
-        Self { isolation, grants: DirectoryGrants::new(config), is_allocator_remote: false }
+        })
     }
 
     pub(crate) const fn is_on(&self) -> bool {
         self.isolation.is_some()
     }
 
-    /// `None`: lent tasks that are confined, or are not, run without isolation.
-    pub(crate) fn grants(&self, is_confined: bool) -> Option<&DirectoryGrants> {
-        (self.is_on() && (is_confined || self.is_allocator_remote)).then_some(&self.grants)
+    fn is_strict(&self) -> bool {
+        self.isolation.as_ref().is_some_and(|it| it.readable_paths.is_some())
     }
 
-    /// Isolates the container if it is a lent process from another machine, or has an image.
-    pub(crate) fn apply(&self, spec: &mut ContainerSpec) {
-        self.apply_to_lent(spec);
+    /// Whether the container can reach paths that the settings have closed since its launch.
+    pub(crate) fn is_stricter_than(&self, spec: &ContainerSpec) -> bool {
+        let Some(present) = self.isolation.as_ref().filter(|_| !spec.is_outer()) else {
+            return false;
+        };
+        // That of an image alone hides nothing.
+        let Some(earlier) = spec.isolation.as_ref().filter(|it| !it.hidden_paths.is_empty()) else {
+            return self.is_strict();
+        };
+        let mut hidden_by_settings = present.hidden_paths.iter().skip(ALWAYS_HIDDEN.len());
+        hidden_by_settings.any(|path| !earlier.hidden_paths.contains(path))
+            || earlier.writable_paths.iter().any(|path| !present.writable_paths.contains(path))
+            || strict::shows_less(present, earlier)
+    }
+
+    /// `None`: lent tasks that are confined, or are not, run without isolation.
+    pub(crate) fn grants(&self, is_confined: bool) -> Option<&DirectoryGrants> {
+        (self.is_on() && (is_confined || self.is_allocator_remote || self.is_strict()))
+            .then_some(&self.grants)
+    }
+
+    /// Isolates the container if it is a lent process from another machine, or has an image. `is_accepted`: its launcher
+    /// does not mind, though it may be a user of this machine.
+    pub(crate) fn apply(&self, spec: &mut ContainerSpec, is_accepted: bool) {
+        self.apply_to_lent(spec, is_accepted && Uid::effective().is_root() && can_isolate());
         if let Some(image) = spec.image.as_ref().filter(|_| spec.isolation.is_none()) {
             // Without its image it could write there too.
             let volumes = spec
@@ -121,13 +171,13 @@ impl IsolationPolicy {
         }
     }
 
-    fn apply_to_lent(&self, spec: &mut ContainerSpec) {
-        let proof = spec.env.remove(local_proof::VARIABLE);
+    fn apply_to_lent(&self, spec: &mut ContainerSpec, is_accepted: bool) {
+        let proof = spec.env.remove(local_proof::VARIABLE).filter(|_| !self.is_strict());
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
         let home_grants =
             spec.env.remove(HOME_GRANTS_VARIABLE).filter(|_| self.grants.shares_homes);
         let is_lent_process = spec.class == Class::Revocable && spec.docker.is_none();
-        let may_be_remote = self.grants(spec.no_new_privs).is_some();
+        let may_be_remote = self.grants(spec.no_new_privs || is_accepted).is_some();
         let Some(isolation) = self.isolation.as_ref().filter(|_| is_lent_process && may_be_remote)
         else {
             return;
@@ -137,6 +187,7 @@ impl IsolationPolicy {
             return;
         }
         let mut isolation = isolation.clone();
+        strict::close(&mut isolation);
         if let Ok(uid) = user {
             let home = home_grants.and_then(|grants| self.grants.verify(&grants, uid));
             // Between two mounts, files could be neither renamed nor linked.
@@ -155,7 +206,7 @@ impl IsolationPolicy {
 }
 
 impl Config {
-    /// A sentence for each of `hidden_paths` and `writable_paths` that this process cannot find.
+    /// A sentence for each of `hidden_paths`, `readable_paths` and `writable_paths` that this process cannot find.
     #[must_use]
     pub fn path_problems(&self) -> Vec<String> {
         let problem = |path: &PathBuf| {
@@ -165,9 +216,23 @@ impl Config {
                     "cannot be checked ({kind}); it applies only to tasks whose users can reach it"
                 ),
             };
-            Some(format!("hidden_paths, writable_paths: {} {effect}", path.display()))
+            Some(format!(
+                "hidden_paths, readable_paths, writable_paths: {} {effect}",
+                path.display()
+            ))
         };
-        self.hidden_paths.iter().chain(&self.writable_paths).filter_map(problem).collect()
+        let all = self.hidden_paths.iter().chain(&self.readable_paths).chain(&self.writable_paths);
+        all.filter_map(problem).collect()
+    }
+
+    /// Whether the file is in a place that isolated tasks see.
+    #[must_use]
+    pub fn shows_to_tasks(&self, path: &Path) -> bool {
+        let Some(mut isolation) = IsolationPolicy::isolation_of(self) else { return true };
+        strict::close(&mut isolation);
+        isolation.hidden_paths.extend(["/tmp", "/var/tmp", "/dev/shm"].map(PathBuf::from));
+        isolation.hidden_paths.push(self.state_dir.clone());
+        isolation.visibility().hiding(path).is_none()
     }
 
     /// Why this node runs no images without Docker. `None`: it does.
@@ -186,7 +251,7 @@ impl Config {
     pub const fn isolates(&self) -> bool {
         match self.isolation {
             IsolationMode::Auto => self.lend_only,
-            IsolationMode::On => true,
+            IsolationMode::On | IsolationMode::Strict => true,
             IsolationMode::Off => false,
         }
     }
@@ -233,7 +298,7 @@ mod tests {
 
     fn isolated(settings: &str, is_allocator_remote: bool, mut spec: ContainerSpec) -> bool {
         let policy = IsolationPolicy::new(&toml::from_str(settings).expect("settings"));
-        IsolationPolicy { is_allocator_remote, ..policy }.apply(&mut spec);
+        IsolationPolicy { is_allocator_remote, ..policy }.apply(&mut spec, false);
         assert!(spec.isolation.is_none() || spec.no_new_privs);
         spec.isolation.is_some()
     }

@@ -80,6 +80,11 @@ impl Container {
         u64::try_from(created.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis()).ok()
     }
 
+    /// The time since then, by the wall clock.
+    pub(crate) fn age(&self) -> Option<std::time::Duration> {
+        age_of(&self.dir)
+    }
+
     /// Whether the task has not yet executed its program.
     pub fn is_starting(&self) -> bool {
         self.starting_file().exists()
@@ -169,4 +174,9 @@ impl Container {
     fn failed(&self, source: crate::runtime::supervisor::SupervisorError) -> ContainerError {
         ContainerError::Supervisor { id: self.id(), source }
     }
+}
+
+/// As [`Container::age`], by the directory of its state files.
+pub(crate) fn age_of(dir: &Path) -> Option<std::time::Duration> {
+    Some(fs::metadata(dir).and_then(|data| data.created()).ok()?.elapsed().unwrap_or_default())
 }

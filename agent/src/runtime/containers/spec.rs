@@ -177,6 +177,9 @@ pub struct SupervisorSpec {
     /// before the node's crash.
     #[serde(default)]
     pub boot_id: String,
+    /// The node's `lent_disk_floor_mib`, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_floor_bytes: Option<u64>,
 }
 
 /// Where the container's group is: the supervisor joins exactly these, or starts nothing.
@@ -228,6 +231,23 @@ impl ContainerSpec {
     /// The paths in its sandbox that its job has declared as results.
     pub(crate) fn results(&self) -> &[String] {
         self.job.as_ref().map_or(&[], |job| &job.outputs)
+    }
+
+    /// The name of its image, of either kind.
+    pub(crate) fn image_name(&self) -> Option<&str> {
+        let of_docker = self.docker.as_ref().map(|docker| docker.image.as_str());
+        of_docker.or(self.image.as_ref().map(|image| image.reference.as_str()))
+    }
+
+    /// The account that it runs as. Empty: that of its Docker image.
+    pub(crate) fn account(&self) -> String {
+        let of_agent =
+            || nix::unistd::User::from_uid(nix::unistd::geteuid()).ok()?.map(|user| user.name);
+        match &self.docker {
+            Some(docker) => docker.user.clone(),
+            None => self.user.clone().or_else(of_agent),
+        }
+        .unwrap_or_default()
     }
 
     /// Checks everything that can be checked without the machine.
@@ -291,6 +311,23 @@ impl ContainerSpec {
 }
 
 impl Command {
+    /// For people, and cut if it is long.
+    pub(crate) fn line(&self) -> String {
+        const MAX_CHARS: usize = 2_000;
+        let quoted = |word: &String| match self {
+            Command::Argv(_) if word.is_empty() || word.contains(char::is_whitespace) => {
+                format!("'{word}'")
+            }
+            _ => word.clone(),
+        };
+        let line = self.words().iter().map(quoted).collect::<Vec<_>>().join(" ");
+        let line = headroom_server::redaction::redact_urls(&line);
+        match line.char_indices().nth(MAX_CHARS) {
+            Some((end, _)) => format!("{}...", &line[..end]),
+            None => line,
+        }
+    }
+
     fn words(&self) -> &[String] {
         match self {
             Command::Shell(line) => std::slice::from_ref(line),

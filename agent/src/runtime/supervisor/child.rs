@@ -17,6 +17,7 @@ use nix::unistd::{
 use thiserror::Error;
 
 use super::confinement::Confinement;
+use super::core_dumps;
 use super::mounts::{MountView, mount_all};
 use super::plan::Plan;
 use super::signals;
@@ -151,6 +152,9 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), Setu
     // First of all, so that everything after is charged to the task.
     join(plan)?;
     setsid().map_err(step("start a session"))?;
+    if plan.avoids_crash_handler {
+        core_dumps::avoid_handler().map_err(step("limit core dumps"))?;
+    }
     // Standard input is the supervisor's own: /dev/null.
     dup2_stdout(plan.stdout).map_err(step("set standard output"))?;
     dup2_stderr(plan.stderr).map_err(step("set standard error"))?;

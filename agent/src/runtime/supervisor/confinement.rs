@@ -101,13 +101,17 @@ pub(super) struct Confinement(BpfProgram);
 
 impl Confinement {
     /// Compiles it once for this process and those that it forks.
-    pub(super) fn get() -> Result<&'static Self, String> {
-        static COMPILED: LazyLock<Result<Confinement, String>> = LazyLock::new(Confinement::new);
-        COMPILED.as_ref().map_err(Clone::clone)
+    pub(super) fn get(denies_huge_pages: bool) -> Result<&'static Self, String> {
+        static COMPILED: LazyLock<[Result<Confinement, String>; 2]> =
+            LazyLock::new(|| [false, true].map(Confinement::new));
+        COMPILED[usize::from(denies_huge_pages)].as_ref().map_err(Clone::clone)
     }
 
-    fn new() -> Result<Self, String> {
-        let rules = rules().map_err(|error| failed(&error))?;
+    fn new(denies_huge_pages: bool) -> Result<Self, String> {
+        let mut rules = rules().map_err(|error| failed(&error))?;
+        if denies_huge_pages {
+            rules.extend(huge_page_rules().map_err(|error| failed(&error))?);
+        }
         let architecture = ARCH.try_into().map_err(|error| failed(&error))?;
         let refusal = SeccompAction::Errno(Errno::EPERM as u32);
         let filter = SeccompFilter::new(rules, SeccompAction::Allow, refusal, architecture);
@@ -188,6 +192,22 @@ fn rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
         (libc::SYS_socket, vec![SeccompRule::new(vec![vsock])?]),
     ];
     Ok(some.into())
+}
+
+/// The calls that take reserved huge pages. The memory controller does not count those, and stock systems do not enable
+/// the one for them.
+fn huge_page_rules() -> Result<Vec<(c_long, Vec<SeccompRule>)>, BackendError> {
+    let flags = [
+        (libc::SYS_mmap, 3, libc::MAP_HUGETLB as u64),
+        (libc::SYS_shmget, 2, libc::SHM_HUGETLB as u64),
+        (libc::SYS_memfd_create, 1, u64::from(libc::MFD_HUGETLB)),
+    ];
+    let rule = |(call, argument, flag)| {
+        let has_flag = SeccompCmpOp::MaskedEq(flag);
+        let condition = SeccompCondition::new(argument, SeccompCmpArgLen::Dword, has_flag, flag)?;
+        Ok((call, vec![SeccompRule::new(vec![condition])?]))
+    };
+    flags.into_iter().map(rule).collect()
 }
 
 /// Forbidden calls fail with EPERM, as without the privilege. The flags of clone3(2) cannot be examined, and ENOSYS

@@ -9,8 +9,9 @@ use std::time::Duration;
 use headroom_agent_core::exit::Exit;
 use serde::{Deserialize, Serialize};
 
-use super::{EXIT_FILE, KILL_FILE};
+use super::{EXIT_FILE, KILL_FILE, KILL_REASON_FILE};
 use crate::state::checkpoint;
+use headroom_agent_core::status_update::Kill;
 
 /// Pause between attempts to write the exit to a full disk.
 const WRITE_PAUSE: Duration = Duration::from_secs(1);
@@ -61,4 +62,11 @@ pub(crate) fn requested_grace(dir: &Path, spec_grace_ms: u64) -> Duration {
     };
     let grace_ms = request.and_then(|request| request.grace_ms);
     Duration::from_millis(grace_ms.unwrap_or(spec_grace_ms))
+}
+
+pub(crate) fn store_kill(dir: &Path, kill: &Kill) {
+    // After a power cut the task no longer runs. The kill itself must not wait for the disk.
+    if let Err(error) = checkpoint::save_volatile(&dir.join(KILL_REASON_FILE), kill) {
+        tracing::warn!("cannot store the reason for killing a task: {error}");
+    }
 }

@@ -11,6 +11,8 @@ use nix::unistd::Pid;
 
 use super::isolation::is_init;
 use super::processes::{children, descendants};
+use headroom_agent_core::status_update::Kill;
+
 use super::{Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError};
 use crate::{state::checkpoint, sys::pidfd};
 
@@ -78,6 +80,12 @@ impl SupervisorHandle {
         Ok(written?)
     }
 
+    /// Kills the task without an agent. The next one reports the exit with this reason.
+    pub(crate) fn kill_for(&self, kill: &Kill) -> Result<(), SupervisorError> {
+        super::store_kill(&self.dir, kill);
+        self.kill(kill.grace_ms)
+    }
+
     /// Sends a signal to the task's main process, the supervisor's first child but for an init. It must
     /// have started: before that, its files are being fetched.
     ///
@@ -96,7 +104,7 @@ impl SupervisorHandle {
     }
 
     /// The init process of an isolated task that runs.
-    pub(super) fn init(&self) -> Option<i32> {
+    pub(crate) fn init(&self) -> Option<i32> {
         // The pid of an ended supervisor can belong to another process.
         children(self.pid).first().copied().filter(|pid| is_init(*pid) && self.is_running())
     }

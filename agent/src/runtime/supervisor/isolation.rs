@@ -17,7 +17,7 @@ mod reuse;
 mod view;
 
 pub use crate::sys::mount_api::can_isolate;
-pub use landlock::{LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
+pub use landlock::{LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -73,6 +73,8 @@ pub(super) struct Namespaces {
     /// Directories in which the task may connect to Unix sockets of other processes.
     socket_dirs: Vec<PathBuf>,
     writable_dirs: Vec<PathBuf>,
+    /// `None`: all that it sees.
+    readable_dirs: Option<Vec<PathBuf>>,
 }
 
 impl Init {
@@ -151,10 +153,10 @@ pub(crate) fn confine_helper(user: Option<TaskUser>, dir: Option<&Path>) -> io::
     user.map(TaskUser::without_power).map_or(Ok(()), |user| user.become_it())?;
     // The user's other processes must neither read its memory nor use its descriptors.
     set_dumpable(false)?;
-    Confinement::get().map_err(io::Error::other)?.enter()?;
+    Confinement::get(false).map_err(io::Error::other)?.enter()?;
     let services = view::NODE_SERVICES.map(PathBuf::from);
     let writable: Vec<_> = services.iter().cloned().chain(dir.map(Path::to_owned)).collect();
-    Ok(landlock::restrict(&services, &writable)?)
+    Ok(landlock::restrict(&services, &writable, None)?)
 }
 
 /// For the later children of this process.
@@ -234,6 +236,7 @@ impl Namespaces {
             image: launch.spec.image.as_ref().map(|_| open("cwd")).transpose()?,
             socket_dirs: view::socket_dirs(launch, isolation),
             writable_dirs: view::writable_dirs(launch, isolation),
+            readable_dirs: isolation.readable_dirs(),
         })
     }
 
@@ -243,7 +246,7 @@ impl Namespaces {
 
     /// All that [`Self::restrict`] opens.
     pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        self.writable_dirs.iter()
+        self.writable_dirs.iter().chain(self.readable_dirs.iter().flatten())
     }
 
     /// Puts the future children of this process into the PID namespace.
@@ -266,6 +269,6 @@ impl Namespaces {
     /// Cuts this process off from the node's Unix sockets, and from writing to its later mounts, as far as the kernel
     /// can. It can't mount afterwards.
     pub(super) fn restrict(&self) -> Result<(), Errno> {
-        landlock::restrict(&self.socket_dirs, &self.writable_dirs)
+        landlock::restrict(&self.socket_dirs, &self.writable_dirs, self.readable_dirs.as_deref())
     }
 }

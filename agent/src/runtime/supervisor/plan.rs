@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::confinement::Confinement;
 use super::isolation::Namespaces;
-use super::mounts;
 use super::processes::Members;
 use super::user::TaskUser;
+use super::{core_dumps, mounts};
 use crate::runtime::containers::{Command, SupervisorSpec, docker::Volume};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -36,6 +36,8 @@ pub(super) struct Plan<'a> {
     pub(super) home_fallback: Option<(PathBuf, CStrings)>,
     /// Set for tasks of callers from other machines.
     pub(super) confinement: Option<&'static Confinement>,
+    /// Its core dumps would go to a handler of the node, which must not get them.
+    pub(super) avoids_crash_handler: bool,
     pub(super) failure: OwnedFd,
 }
 
@@ -70,7 +72,11 @@ impl<'a> Plan<'a> {
             Some(_) => members.helper_join_files().map_err(|error| error.to_string())?,
             None => members.join_files(),
         };
+        let isolation = spec.isolation.as_ref();
+        let confinement = || Confinement::get(isolation.is_some_and(|it| it.denies_huge_pages));
         Ok(Plan {
+            avoids_crash_handler: isolation.is_some_and(|it| it.avoids_crash_handler)
+                && core_dumps::has_handler(),
             home_fallback,
             join_files,
             oom_score: spec.class.oom_score().to_string(),
@@ -84,7 +90,7 @@ impl<'a> Plan<'a> {
             programs: CStrings::new(&programs).map_err(nul)?,
             argv: CStrings::new(&argv).map_err(nul)?,
             env: CStrings::new(&environment(spec.env.clone(), home, path)).map_err(nul)?,
-            confinement: spec.no_new_privs.then(Confinement::get).transpose()?,
+            confinement: spec.no_new_privs.then(confinement).transpose()?,
             user,
             failure,
         })

@@ -70,7 +70,7 @@ fn spawn_all() -> Result<(), String> {
     let _ = fs::write("/proc/self/oom_score_adj", OWN_OOM_SCORE);
     let signals = signals::block().map_err(|e| format!("cannot block signals: {e}"))?;
     // Supervisors inherit both.
-    let _ = (super::boot_id(), Confinement::get());
+    let _ = (super::boot_id(), Confinement::get(true));
     let inherited = Inherited { signals, hierarchy: Hierarchy::detect() };
     let socket = take_socket().map_err(|e| format!("cannot take over the agent's socket: {e}"))?;
     let mut path = [0; PATH_MAX];

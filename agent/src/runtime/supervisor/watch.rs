@@ -33,7 +33,10 @@ use super::pipes::Pipes;
 use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
-use super::{KILL_FILE, STARTING_FILE, TaskUser, requested_grace, signals, write_exit};
+use super::{
+    KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, requested_grace, signals, write_exit,
+};
+use crate::cgroup::Class;
 use crate::runtime::caches::HeldImage;
 use crate::runtime::containers::{SupervisorSpec, batch::shares_container, docker};
 use crate::runtime::outputs::Outputs;
@@ -79,6 +82,8 @@ pub(super) struct Watch {
     checks: Option<Checks>,
     /// The end of the task's time limit.
     overdue: Option<Instant>,
+    /// Of a lent task: when it looks for the end of the lending hours.
+    next_hours_check: Option<Instant>,
     /// Whether the main process is still fetching files.
     fetching: bool,
     /// Its input files, if the next task can have them.
@@ -102,6 +107,7 @@ impl Watch {
     ) -> Watch {
         Watch {
             dir: dir.to_owned(),
+            next_hours_check: (launch.spec.class == Class::Revocable).then(Instant::now),
             launch,
             user: None,
             members,
@@ -317,6 +323,9 @@ impl Watch {
             if aborted && let Some(cause) = self.aborts.take().and_then(Aborts::read) {
                 self.end(Some(cause));
             }
+            if self.next_hours_check.is_some_and(|at| at <= Instant::now()) {
+                self.next_hours_check = Some(Instant::now() + enforce_hours_end(&self.dir));
+            }
             self.take_signals();
             self.release_pmi_server();
             self.monitor();
@@ -359,10 +368,11 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let Some(next) = [kill, checks, self.serving_until, self.overdue, paused, batch]
-            .into_iter()
-            .flatten()
-            .min()
+        let Some(next) =
+            [kill, checks, self.serving_until, self.overdue, self.next_hours_check, paused, batch]
+                .into_iter()
+                .flatten()
+                .min()
         else {
             return PollTimeout::NONE;
         };

@@ -174,6 +174,7 @@ mod tests {
             fetch: None,
             rotation: Default::default(),
             boot_id: String::new(),
+            disk_floor_bytes: None,
         };
         let place = DockerContext {
             socket: "/s".into(),

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::fs::File;
 use std::future::pending;
 use std::os::fd::AsFd as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::thread;
 use std::time::Duration;
@@ -22,7 +22,9 @@ use super::main_process::is_ending;
 use super::{Daemon, DockerError};
 use crate::runtime::containers::{Check, CheckKind, Command, HealthCheck, Monitoring};
 use crate::runtime::outputs::Output;
-use crate::runtime::supervisor::{CheckLog, CheckResults, Members, run_check, timeout};
+use crate::runtime::supervisor::{
+    CheckLog, CheckResults, Members, enforce_hours_end, run_check, timeout,
+};
 
 /// Is over when the container must end, for this reason.
 pub(super) type Duty = Pin<Box<dyn Future<Output = EndCause>>>;
@@ -49,8 +51,15 @@ pub(super) fn begin(dir: PathBuf, monitoring: Monitoring, runner: CheckRunner) -
             () = overdue(monitoring.max_completion_ms) => EndCause::Overdue,
             () = until_unhealthy(&runner, monitoring.health.as_ref(), &results) => EndCause::Unhealthy,
             never = check_forever(&runner, monitoring.check.as_ref(), &results) => match never {},
+            never = watch_hours(&dir) => match never {},
         }
     })
+}
+
+async fn watch_hours(dir: &Path) -> Infallible {
+    loop {
+        sleep(enforce_hours_end(dir)).await;
+    }
 }
 
 async fn overdue(most_ms: Option<u64>) {

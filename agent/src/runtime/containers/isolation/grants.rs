@@ -29,12 +29,14 @@ pub(crate) struct DirectoryGrants {
 impl DirectoryGrants {
     pub(crate) fn new(config: &Config) -> Self {
         let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
-        let own = OF_THE_NODE.map(PathBuf::from);
+        let shares_homes = config.share_homes.unwrap_or(!config.is_strict());
+        let everything = (config.is_strict() && !shares_homes).then_some("/");
+        let own: Vec<_> = OF_THE_NODE.into_iter().chain(everything).map(PathBuf::from).collect();
         let closed = own.iter().chain(&config.hidden_paths).chain([&config.state_dir]);
         Self {
             key_file: Arc::new(Mutex::new(config.layout().meta().join(KEY_FILE))),
             closed: closed.map(real).collect(),
-            shares_homes: config.share_homes,
+            shares_homes,
             writable: config.writable_paths.iter().map(real).collect(),
         }
     }

@@ -33,6 +33,7 @@ impl Containerizer {
             fetch: self.fetch(spec)?,
             rotation: self.rotation,
             boot_id: boot_id().unwrap_or_default(),
+            disk_floor_bytes: self.fetch.floor_bytes,
             spec: spec.clone(),
             sandbox,
         })

@@ -1,6 +1,7 @@
 //! Closes the node's Unix sockets with Landlock (landlock(7)). A read-only mount leaves socket files open, and
 //! abstract sockets belong to the network namespace, which the task shares. It also forbids writes outside of the task's
-//! own directories, because a later mount of the node is writable until init has noticed it.
+//! own directories, because a later mount of the node is writable until init has noticed it. On a strict
+//! node it forbids reading what has appeared since the task's start.
 
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -16,13 +17,14 @@ const RULE_PATH_BENEATH: u32 = 1;
 const ACCESS_FS_CHANGE_FILE: u64 = 1 << 1 | 1 << 14;
 /// From `REMOVE_DIR` to `MAKE_SYM`.
 const ACCESS_FS_CHANGE_DIR: u64 = 0x1ff << 4;
+const ACCESS_FS_READ_FILE: u64 = 1 << 2;
 const ACCESS_FS_REFER: u64 = 1 << 13;
 const ACCESS_FS_RESOLVE_UNIX: u64 = 1 << 16;
 const SCOPE_ABSTRACT_UNIX_SOCKET: u64 = 1;
 /// The first version that knows all these changes.
 const ABI_WRITES: i64 = 3;
 /// The first version that can close abstract sockets.
-const ABI_ABSTRACT_SOCKETS: i64 = 6;
+pub const LANDLOCK_ABI_ABSTRACT_SOCKETS: i64 = 6;
 /// The first version that can close socket files.
 pub const LANDLOCK_ABI_SOCKET_FILES: i64 = 9;
 
@@ -42,16 +44,22 @@ pub fn landlock_abi() -> i64 {
 }
 
 /// Leaves this process and its children their own sockets, and those below `socket_dirs`, which are all `writable`.
-pub(super) fn restrict(socket_dirs: &[PathBuf], writable: &[PathBuf]) -> Result<(), Errno> {
+/// `readable`: all else that they may read. `None`: everything.
+pub(super) fn restrict(
+    socket_dirs: &[PathBuf],
+    writable: &[PathBuf],
+    readable: Option<&[PathBuf]>,
+) -> Result<(), Errno> {
     let abi = landlock_abi();
     if abi < ABI_WRITES {
         return Ok(());
     }
     let since = |version, bits| if abi >= version { bits } else { 0 };
     let sockets = since(LANDLOCK_ABI_SOCKET_FILES, ACCESS_FS_RESOLVE_UNIX);
-    let files = ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | ACCESS_FS_REFER | sockets;
+    let reads = readable.map_or(0, |_| ACCESS_FS_READ_FILE);
+    let files = ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | ACCESS_FS_REFER | sockets | reads;
     // `struct landlock_ruleset_attr`: rights on files, rights on ports, scopes.
-    let handled = [files, 0, since(ABI_ABSTRACT_SOCKETS, SCOPE_ABSTRACT_UNIX_SOCKET)];
+    let handled = [files, 0, since(LANDLOCK_ABI_ABSTRACT_SOCKETS, SCOPE_ABSTRACT_UNIX_SOCKET)];
     // SAFETY: the kernel reads as many bytes as it is told.
     let ruleset = Errno::result(unsafe {
         libc::syscall(libc::SYS_landlock_create_ruleset, handled.as_ptr(), size_of_val(&handled), 0)
@@ -62,8 +70,9 @@ pub(super) fn restrict(socket_dirs: &[PathBuf], writable: &[PathBuf]) -> Result<
     allow(&ruleset, Path::new("/"), ACCESS_FS_REFER)?;
     for path in writable {
         let sockets = if socket_dirs.contains(path) { sockets } else { 0 };
-        allow(&ruleset, path, ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | sockets)?;
+        allow(&ruleset, path, ACCESS_FS_CHANGE_FILE | ACCESS_FS_CHANGE_DIR | sockets | reads)?;
     }
+    readable.into_iter().flatten().try_for_each(|path| allow(&ruleset, path, reads))?;
     // SAFETY: takes numbers only.
     let done = unsafe { libc::syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) };
     Errno::result(done).map(drop)

@@ -39,6 +39,17 @@ pub(super) const NODE_SERVICES: [&str; 8] = [
 ];
 const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 const SHARED_MEMORY: &str = "/dev/shm";
+const TERMINALS: &str = "/dev/pts";
+/// With a file system of its own, a task also cannot take the terminals that `kernel.pty.reserve` keeps for the node.
+const TERMINAL_OPTIONS: &str = "newinstance,ptmxmode=0666,max=256";
+/// What a hidden `/dev` gets back.
+const DEVICE_LINKS: [(&str, &str); 5] = [
+    ("/dev/fd", "/proc/self/fd"),
+    ("/dev/stdin", "/proc/self/fd/0"),
+    ("/dev/stdout", "/proc/self/fd/1"),
+    ("/dev/stderr", "/proc/self/fd/2"),
+    ("/dev/ptmx", "pts/ptmx"),
+];
 /// Root may write there without any capability.
 const KERNEL_SETTINGS: [&str; 4] = ["/proc/sys", "/proc/sysrq-trigger", "/proc/irq", "/proc/bus"];
 
@@ -163,6 +174,13 @@ impl View {
                 view.add(&path, |real| copy_of(real, false))?;
             }
         }
+        for path in isolation.readable_paths.iter().flatten() {
+            if fs::canonicalize(path)
+                .is_ok_and(|real| real == *path || has_only_links_of_root(path))
+            {
+                view.add_readable(path)?;
+            }
+        }
         let volumes = launch.spec.volumes.iter().filter_map(|it| layout.volume(&it.role, &it.id));
         for path in volumes.chain(package_cache(launch)).chain([own_dir(launch).to_owned()]) {
             view.add(&path, |real| copy_of(real, true))?;
@@ -246,6 +264,16 @@ impl View {
         Ok(())
     }
 
+    fn add_readable(&mut self, path: &Path) -> io::Result<()> {
+        self.add(path, |real| {
+            let opened = File::from(open_without_links(AT_FDCWD, real)?);
+            let is_dir = opened.metadata()?.is_dir();
+            let tree = clone_tree_at(opened, Path::new(""))?;
+            set_read_only(&tree, true)?;
+            Ok(Content::Tree { tree, is_dir })
+        })
+    }
+
     fn add_shared_paths(&mut self, isolation: &Isolation) -> io::Result<()> {
         for path in &isolation.writable_paths {
             let real = if_reachable(self.as_user(|| fs::canonicalize(path))).map_err(at(path))?;
@@ -294,7 +322,9 @@ impl View {
         let shared_memory = ("tmpfs", format!("mode=1777,size={memory_bytes}"));
         let others = [("/proc", "proc"), ("/dev/mqueue", "mqueue")];
         let others = others.map(|(path, kind)| (path, (kind, String::new())));
-        for (path, (kind, options)) in others.into_iter().chain([(SHARED_MEMORY, shared_memory)]) {
+        let terminals = ("devpts", TERMINAL_OPTIONS.to_owned());
+        let with_options = [(SHARED_MEMORY, shared_memory), (TERMINALS, terminals)];
+        for (path, (kind, options)) in others.into_iter().chain(with_options) {
             self.add(Path::new(path), |_| Ok(Content::New(kind, options)))?;
         }
         Ok(())
@@ -332,6 +362,12 @@ impl View {
             hidden.extend(mounted.map(|dir| (&layer.real, dir)));
         }
         restore_links(&layers, launch)?;
+        if hidden.iter().any(|(path, _)| *path == Path::new("/dev")) {
+            for (link, target) in DEVICE_LINKS.iter().filter(|(link, _)| !Path::new(link).exists())
+            {
+                symlink(target, link)?;
+            }
+        }
         for path in KERNEL_SETTINGS.iter().map(Path::new).filter(|path| path.exists()) {
             let tree = clone_tree(path)?;
             set_read_only(&tree, true).and_then(|()| attach(&tree, path))?;
@@ -361,7 +397,8 @@ impl View {
     fn mount_layer(&mut self, layer: &Layer) -> io::Result<Option<File>> {
         let path = &layer.real;
         let mount_new = |kind: &str, options: &str| {
-            let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+            let flags = if kind == "devpts" { MsFlags::MS_NOEXEC } else { MsFlags::MS_NODEV };
+            let flags = flags | MsFlags::MS_NOSUID;
             mount(Some(kind), path, Some(kind), flags, Some(options).filter(|it| !it.is_empty()))
         };
         match &layer.content {

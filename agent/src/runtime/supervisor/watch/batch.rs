@@ -8,12 +8,12 @@
 
 use super::Watch;
 use crate::{
-    cgroup::MemoryPeak,
+    cgroup::{Class, MemoryPeak},
     runtime::{
         containers::{
             Layout, SupervisorSpec,
             batch::{ResultWriter, TaskResult},
-            private_dir,
+            needs_cleanup, private_dir,
         },
         supervisor::{
             KILL_FILE, STARTING_FILE, confinement::Confinement, pipes::Pipes, processes::reap,
@@ -81,6 +81,9 @@ impl Watch {
                     .members
                     .shared_memory_bytes()
                     .is_none_or(|left| left <= MAX_LEFT_MEMORY_BYTES)
+                // The agent cleans up after a container's exit, and starts none below the floor.
+                && (container.spec.class == Class::Guaranteed
+                    || !needs_cleanup(layout.state(), container.disk_floor_bytes))
                 && self.discard_private_dir(&layout);
             last = Some(exit);
             if !goes_on {
