@@ -4,15 +4,20 @@
 
 pub mod boxed;
 pub mod command;
+pub mod control;
 pub mod init;
 pub mod lending_switch;
-pub(crate) mod shutdown;
+pub mod local_tasks;
+mod node_report;
+pub(crate) mod reload;
+mod shutdown;
 pub mod status;
 pub mod teardown;
 
 use crate::{
     cgroup::{self, Class, Controller, Mode, Owner, OwnerError, Tree},
-    config::{Config, Switch},
+    config::{Config, ConfigError, Switch},
+    guard::ports::PortGuard,
     http,
     link::{
         DOCKER, Link,
@@ -33,7 +38,7 @@ use crate::{
         containers::{ContainerError, Containerizer, docker},
         inspection,
         legacy_outputs::LegacyOutputs,
-        sandboxes::SandboxCollector,
+        sandboxes::{self, SandboxCollector},
         supervisor::can_isolate,
         write_ahead,
     },
@@ -114,6 +119,8 @@ pub enum DaemonError {
     /// The allocators can't be found, or not trusted.
     #[error(transparent)]
     NoAllocators(#[from] membership::NoAllocators),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
     /// The agent's own key can't be used.
     #[error(transparent)]
     Key(#[from] headroom_tls::KeyError),
@@ -130,6 +137,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     if !pidfd::are_there() {
         return Err(DaemonError::Kernel);
     }
+    let hours = config.hours()?;
     let _lock = lock(&config)?;
     write_ahead::replay(&config.layout())?;
     inspection::inspect(&config.layout())?;
@@ -197,6 +205,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     };
     let pulls = Arc::new(Pulls::new(&config, helpers.clone()));
     hello.absences.extend(network_filter.err());
+    let ports = guard_ports(&config, own_tree.as_ref(), &meter, &mut hello);
     if let Err(error) = crate::sandbox::access::check(&config.state_dir) {
         warn!("{error}");
         hello
@@ -224,6 +233,13 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let recovered = TaskManager::recover(&config, containerizer, &known_as, outputs)?;
     let recovered =
         recovered.with_allocators(&allocators).with_docker_absence(docker_absence.clone());
+    let (lending_report, finished) =
+        node_report::NodeReport::start(config.layout(), hello.hostname.clone(), report.clone())
+            .map_err(DaemonError::Thread)?;
+    let local_lending = lending_switch::current(&config.state_dir, hours.as_ref());
+    let recovered = recovered.with_local_lending(local_lending, finished);
+    let _ = meter
+        .try_send(meter::Message::Lending(local_lending, lending_switch::describe(local_lending)));
     let journal = recovered.journal().clone();
     let directories = DirectoryProber::new(config.access(), recovered.isolation_policy());
     metering.cannot_isolate = recovered.isolation_policy().is_allocator_remote && !can_isolate();
@@ -239,22 +255,38 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let saves = meter.clone();
     let stop = {
-        let tasks = tasks.clone();
+        let (tasks, layout) = (tasks.clone(), config.layout());
+        let lent_time = Duration::from_secs(config.lent_shutdown_s);
         async move {
             stop.await;
             // The link still stands, and carries their last updates.
-            shutdown::end_tasks(&tasks, &saves).await;
+            shutdown::end_tasks((&layout, lent_time), &tasks, &saves).await;
             saves
         }
     };
-    let switch = lending_switch::obey(config.state_dir.clone(), meter.clone(), tasks.clone());
+    let switch =
+        lending_switch::obey(config.state_dir.clone(), hours, meter.clone(), tasks.clone());
     let janitor = SandboxCollector::new(&config);
-    start_thread("headroom-sandboxes", move || janitor.run())?;
+    let (deletions, deleted) = mpsc::channel(sandboxes::MAX_DELETED);
+    start_thread("headroom-sandboxes", move || janitor.run(deleted))?;
     start_downloads(&config, Arc::clone(&pulls))?;
     if let Err(error) = status::serve(&config.state_dir, report.clone()) {
         warn!("`headroom doctor` cannot ask this agent: {error}");
     }
     let (registration, registered) = watch::channel(Registration::default());
+    let control = control::Control {
+        state: control::NodeState::of(&hello, &identity.agent_id, &allocators),
+        reports: report.clone(),
+        registration: registered.clone(),
+        tasks: tasks.downgrade(),
+        meter: meter.downgrade(),
+        ports: ports.clone(),
+        tree: own_tree.clone(),
+        lending_report: lending_report.clone(),
+    };
+    if let Err(error) = control.serve(&config.layout().meta()) {
+        warn!("commands with --local cannot ask this agent: {error}");
+    }
     let former = LegacyOutputs::find(config.layout(), config.rotation());
     if !former.is_empty() {
         start_thread("headroom-outputs", move || former.run())?;
@@ -276,6 +308,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
             floor_bytes: config.disk_floor_bytes(),
         },
         pulls,
+        ports,
+        deletions,
         lends_gpus,
         members,
         closed,
@@ -305,11 +339,32 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         _ = tasks_end => return Err(DaemonError::ThreadEnded("headroom-tasks")),
         saves = stop => {
             save(&saves).await;
+            let _ = timeout(SAVE_TIMEOUT, lending_report.save()).await;
             launcher.stop();
             leave(own_tree.as_ref());
         }
     }
     Ok(())
+}
+
+/// A node without the guard lends all the same, and says what it lacks.
+fn guard_ports(
+    config: &Config,
+    tree: Option<&Tree>,
+    meter: &mpsc::Sender<meter::Message>,
+    hello: &mut wire::Hello,
+) -> Option<PortGuard> {
+    let meter = meter.downgrade();
+    // If the queue is full, the owner's next try or the next scan repeats it.
+    let evict = move |cgroup, why| {
+        _ = meter.upgrade().map(|it| it.try_send(meter::Message::Evict(cgroup, why)))
+    };
+    PortGuard::start(config, tree?, Box::new(evict)).unwrap_or_else(|error| {
+        let reason = format!("{error}; lent tasks can take the ports of the node's services");
+        warn!("no port guard: {reason}");
+        hello.absences.push(wire::Absence { signal: "port guard".into(), reason });
+        None
+    })
 }
 
 fn start_downloads(config: &Config, pulls: Arc<Pulls>) -> Result<(), DaemonError> {

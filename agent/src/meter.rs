@@ -33,11 +33,13 @@ use crate::{
         files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
         probe::Probe,
     },
+    runtime::containers::Floors,
     sys::clock::now,
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
 use headroom_agent_core::{
+    local_lending::LocalLending,
     reclaim::{Policy, Reclaimer, cpu_lists::CpuLists},
     usage::Sample,
 };
@@ -119,8 +121,10 @@ pub struct Meter {
     withheld_bytes: u64,
     /// How often lent resources were taken back.
     reclaims: u64,
-    /// The node's own switch for lending.
-    may_lend: bool,
+    /// What the node's owner has decided, and its restriction as a sentence.
+    local_lending: (LocalLending, String),
+    is_below_floor: bool,
+    lends_only: bool,
     /// The machine's usage is not this node's, and nothing is lent that would depend on it.
     hides_usage: bool,
     /// Lent tasks have to be isolated here, and would all fail to start.
@@ -134,6 +138,7 @@ pub struct Meter {
     is_ruled_by_others: bool,
     state_dir: PathBuf,
     disk_floor_bytes: Option<u64>,
+    floors: Floors,
     step_number: u64,
     outputs: Outputs,
 }
@@ -176,7 +181,9 @@ impl Meter {
             killer: LentKiller::default(),
             withheld_bytes: page_cache::withheld_bytes(config),
             reclaims: 0,
-            may_lend: true,
+            local_lending: Default::default(),
+            is_below_floor: false,
+            lends_only: config.lend_only,
             cannot_isolate: false,
             refusing_work: None,
             reclaim: config.reclaim,
@@ -184,6 +191,7 @@ impl Meter {
             is_ruled_by_others: false,
             state_dir: config.state_dir.clone(),
             disk_floor_bytes: config.disk_floor_bytes(),
+            floors: Floors::new(config),
             step_number: 0,
             outputs,
         }
@@ -318,8 +326,12 @@ pub enum Message {
     Gpus(Vec<(u64, GpuUsage)>),
     /// Sets the length of a step, as received from the allocator.
     Step(Duration),
-    /// Sets the node's own switch for lending.
-    Lending(bool),
+    /// What the node's owner has decided, and its restriction as a sentence.
+    Lending(LocalLending, String),
+    /// A lent task was refused because the disk is below its floor.
+    BelowFloor,
+    /// Kills the lent task that has this directory in the v2 tree, for this reason.
+    Evict(PathBuf, String),
     /// Measures owners in each step for this long, without lent tasks if `pause_lent` is set.
     ObserveOwners { time: Duration, pause_lent: bool },
     /// Forecasts CPU usage without the peaks so far.

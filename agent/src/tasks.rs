@@ -15,18 +15,21 @@ mod job_environment;
 mod launch;
 mod legacy_updates;
 mod lent_work;
+mod local_lending;
 pub(crate) mod message;
 pub mod order;
 pub mod order_journal;
 mod preemption;
 mod recovery;
 mod reports;
+mod start_log;
 mod state_files;
 mod view;
 mod warning;
 mod watch;
 mod weight;
 
+pub use local_lending::owners_kill;
 pub use message::Message;
 pub use view::{MAX_ENDED, TaskView, View};
 
@@ -35,7 +38,7 @@ use crate::{
     measure::node,
     meter,
     runtime::containers::{
-        Container, ContainerError, Containerizer, IsolationPolicy, Remover, docker,
+        Container, ContainerError, Containerizer, Floors, IsolationPolicy, Remover, docker,
     },
     sys::clock::{now, unix_ms},
     tasks::{
@@ -46,11 +49,17 @@ use crate::{
     },
 };
 use headroom_agent_core::{
+    local_lending::LocalLending,
     status_update::Kill,
     tasks::{Input, Now, Tasks},
 };
 use headroom_proto::v1 as wire;
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use headroom_server::lending_report::counter::Reading;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
 use tokio::{
     sync::mpsc,
     task::yield_now,
@@ -107,6 +116,12 @@ pub struct TaskManager {
     /// Why the node cannot run Docker containers now.
     docker_absence: Option<tokio::sync::watch::Receiver<Option<String>>>,
     disk_space: disk_space::DiskSpace,
+    floors: Floors,
+    local_lending: LocalLending,
+    /// Takes the last reading of each lent task.
+    lending_report: Option<mpsc::Sender<Reading>>,
+    /// Batches whose tasks the log does not name yet.
+    unlogged: BTreeSet<u64>,
     place: Place,
     containerizer: Containerizer,
     docker_leftovers: docker::Sweeper,
@@ -157,6 +172,10 @@ impl TaskManager {
             has_package_cache: config.package_cache_mib > 0,
             docker_absence: None,
             disk_space: disk_space::DiskSpace::start(config, outputs.inbox.clone())?,
+            floors: Floors::new(config),
+            local_lending: LocalLending::default(),
+            lending_report: None,
+            unlogged: BTreeSet::new(),
             place: Place { endpoint, agent_id, ip: address.map(|address| address.ip()) },
             docker_leftovers: containerizer.sweeper(),
             remover: containerizer.remover()?,
@@ -206,6 +225,7 @@ impl TaskManager {
                 _ = tick.tick() => {
                     self.apply(Input::Tick);
                     self.weigh();
+                    self.log_running_batches();
                     self.remove_forgotten();
                     // After a slow one, the orders come first.
                     tick.reset();
@@ -232,6 +252,7 @@ impl TaskManager {
             }
             Message::Executor(call) => self.executor_calls(*call),
             Message::Warn(handle) => self.warn(handle),
+            Message::Lending(lending) => self.obey_owner(lending),
             Message::Checkpointed { framework, task } => {
                 let saved = self
                     .tasks

@@ -105,6 +105,15 @@ impl Group {
         control_file::read_keyed(&self.need(Controller::Memory)?.path.join("memory.stat"), "shmem")
     }
 
+    /// The same with all cgroups below, also removed ones.
+    pub(crate) fn total_shared_memory_bytes(&self) -> Result<u64, CgroupError> {
+        let dir = self.need(Controller::Memory)?;
+        control_file::read_keyed(
+            &dir.path.join("memory.stat"),
+            if dir.v2 { "shmem" } else { "total_shmem" },
+        )
+    }
+
     fn only_v2(&self, file: &str) -> CgroupError {
         CgroupError::NoController {
             controller: Controller::Memory.name(),

@@ -1,12 +1,16 @@
 //! The agent as a program, called `headroom agent` or `headroom-agent`.
 
 use crate::{
-    config::{Config, Flags},
-    daemon::{boxed, init},
+    config::Flags,
+    daemon::{boxed, init, reload},
 };
+use anyhow::Context as _;
 use headroom_server::log::{self, Log, LogFormat};
 use std::{path::PathBuf, process::ExitCode};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::oneshot,
+};
 
 /// The command line.
 #[derive(Debug, clap::Args)]
@@ -39,7 +43,7 @@ impl Arguments {
     }
 }
 
-/// Runs until SIGTERM or SIGINT. There must be no other thread yet.
+/// Runs until SIGTERM or SIGINT. At SIGHUP it restarts if its settings have changed. There must be no other thread yet.
 ///
 /// # Errors
 /// The settings are invalid, or the agent can't start or go on.
@@ -47,20 +51,46 @@ pub fn run(flags: &Arguments) -> anyhow::Result<ExitCode> {
     if let Some(code) = init::run_as_child()? {
         return Ok(code);
     }
-    let config = Config::load(&flags.settings)?;
+    let mut has_started = false;
+    let served = serve(flags, &mut has_started);
+    if let Err(error) = &served
+        && !has_started
+    {
+        reload::fall_back(error);
+    }
+    served.map(|()| ExitCode::SUCCESS)
+}
+
+fn serve(flags: &Arguments, has_started: &mut bool) -> anyhow::Result<()> {
+    let settings = reload::Settings::load(&flags.settings)?;
+    let config = settings.config.clone();
     log::init(&flags.log(&config.log))?;
+    reload::log_fallback();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
+    let (started, mut is_started) = oneshot::channel();
+    let (restart, mut must_restart) = oneshot::channel();
+    let served = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         log::reopen_on_hangup()?;
+        let changed = settings.until_changed(log::hangups()?, flags.settings.clone());
         let stop = async move {
+            // The daemon awaits this once all its parts run.
+            let _ = started.send(());
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
+                fallback = changed => restart.send(fallback).unwrap_or_default(),
             }
         };
         boxed::run(config, Box::pin(stop)).await.map_err(anyhow::Error::from)
-    })?;
-    Ok(ExitCode::SUCCESS)
+    });
+    *has_started = is_started.try_recv().is_ok();
+    served?;
+    match must_restart.try_recv() {
+        Ok(fallback) => {
+            Err(reload::restart(&fallback)).context("cannot restart with the new settings")
+        }
+        Err(_) => Ok(()),
+    }
 }

@@ -1,9 +1,14 @@
-//! The node's own switch for lending: a file in the agent's state directory.
+//! The node's own switch for lending, which is a file in the agent's state directory, and its lending hours.
 //!
-//! It works without an allocator and survives restarts. Who may write to the directory may use it.
+//! It works without an allocator and survives restarts. Who may write to the directory may use it. A file that is not
+//! understood, such as that of an earlier release, means off.
 
-use crate::{meter, sys::file::watch_readable, tasks};
-use headroom_agent_core::tasks::Input;
+use crate::{meter, runtime::containers::Layout, sys::file::watch_readable, tasks};
+use headroom_agent_core::{
+    lending_hours::Hours,
+    local_lending::{LocalLending, Switch},
+};
+use jiff::{Timestamp, tz::TimeZone};
 use nix::{
     errno::Errno,
     fcntl::{Flock, FlockArg},
@@ -15,7 +20,7 @@ use std::{
     io::{self, Read as _},
     os::fd::OwnedFd,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
@@ -26,63 +31,120 @@ use tracing::info;
 
 /// The agent that uses a state directory has a lock on this file.
 pub(crate) const LOCK_FILE: &str = "lock";
-/// While this file exists, the node lends nothing.
 const FILE: &str = "lending-off";
-const TEXT: &str = "This node lends nothing. `headroom lending on --local` removes this file.\n";
-/// Interval of polling the file while lending is off, or without inotify. A change has to be in force within
-/// a second.
+/// Interval of polling the file and the clock while either matters, or without inotify. A change has to be in
+/// force within a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// With inotify, which misses what another machine does on a network file system.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Sets the switch of the agent with this state directory.
+fn read(state_dir: &Path) -> Switch {
+    match fs::read(state_dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Switch::default(),
+        read => serde_json::from_slice(&read.unwrap_or_default()).unwrap_or(Switch::OFF),
+    }
+}
+
+/// Adds restrictions to the switch of the agent with this state directory. `None` removes all.
 ///
 /// # Errors
 /// The directory can't be written.
-pub fn set(state_dir: &Path, on: bool) -> io::Result<()> {
-    let file = state_dir.join(FILE);
-    if !on {
-        return fs::write(file, TEXT);
+pub fn set(state_dir: &Path, added: Option<Switch>) -> io::Result<()> {
+    let (file, new) =
+        (state_dir.join(FILE), state_dir.join(format!("{FILE}.{}", std::process::id())));
+    let Some(added) = added else {
+        return fs::remove_file(file).or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(()),
+            _ => Err(error),
+        });
+    };
+    let switch = serde_json::to_vec(&read(state_dir).and(added))?;
+    match fs::write(&new, switch).and_then(|()| fs::rename(&new, &file)) {
+        // The owner needs the switch most when the disk is full. An empty file takes no block.
+        Err(error) if error.kind() == io::ErrorKind::StorageFull && added == Switch::OFF => {
+            File::create(&file).map(drop)
+        }
+        written => written,
+    }?;
+    File::open(file)?.sync_all().and_then(|()| File::open(state_dir)?.sync_all())
+}
+
+/// What holds now on the node with this state directory.
+#[must_use]
+pub fn current(state_dir: &Path, hours: Option<&Hours>) -> LocalLending {
+    LocalLending::at(Timestamp::now(), read(state_dir), hours)
+}
+
+/// Why the node lends nothing, and until when. Empty: nothing restricts it.
+#[must_use]
+pub fn describe(lending: LocalLending) -> String {
+    let reason = lending.restriction.map_or("", |restriction| restriction.reason());
+    match lending.until {
+        Some(until) => format!(
+            "{reason}, until {}",
+            until.to_zoned_datetime(TimeZone::system()).strftime("%a %F %T %Z")
+        ),
+        None => reason.to_owned(),
     }
-    match fs::remove_file(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        done => done,
+}
+
+/// While it exists, no agent starts.
+pub type AgentLock = Flock<File>;
+
+/// `None`: an agent uses this state directory now.
+///
+/// # Errors
+/// No agent has ever used it, or it can't be read.
+pub fn lock_unless_agent_runs(state_dir: &Path) -> io::Result<Option<AgentLock>> {
+    match Flock::lock(File::open(state_dir.join(LOCK_FILE))?, FlockArg::LockSharedNonblock) {
+        Ok(lock) => Ok(Some(lock)),
+        Err((_, Errno::EWOULDBLOCK)) => Ok(None),
+        Err((_, errno)) => Err(errno.into()),
     }
 }
 
 /// Whether an agent uses this state directory now.
 ///
 /// # Errors
-/// No agent has ever used it, or it can't be read.
+/// As [`lock_unless_agent_runs`].
 pub fn agent_runs(state_dir: &Path) -> io::Result<bool> {
-    let lock = File::open(state_dir.join(LOCK_FILE))?;
-    match Flock::lock(lock, FlockArg::LockSharedNonblock) {
-        Ok(_) => Ok(false),
-        Err((_, Errno::EWOULDBLOCK)) => Ok(true),
-        Err((_, errno)) => Err(errno.into()),
-    }
+    Ok(lock_unless_agent_runs(state_dir)?.is_none())
 }
 
-/// Obeys the switch for ever.
+/// Obeys the switch and the hours for ever.
 pub(crate) async fn obey(
     state_dir: PathBuf,
+    hours: Option<Hours>,
     meter: mpsc::Sender<meter::Message>,
     tasks: mpsc::Sender<tasks::Message>,
 ) {
-    let (file, mut is_on) = (state_dir.join(FILE), true);
     let changes = DirWatch::open(&state_dir).ok();
+    let mut told = None;
+    let mut stored_end = None;
     loop {
-        let on = !file.exists();
-        // A full queue: the next look tries again.
-        if on != is_on && meter.try_send(meter::Message::Lending(on)).is_ok() {
-            info!(on, "the node's own switch for lending was set");
-            is_on = on;
+        let lending = current(&state_dir, hours.as_ref());
+        if stored_end.replace(lending.hours_end) != Some(lending.hours_end) {
+            let time = |end: Timestamp| {
+                UNIX_EPOCH + Duration::from_millis(end.as_millisecond().unsigned_abs())
+            };
+            Layout::new(&state_dir).set_hours_end(lending.hours_end.map(time));
         }
-        if !on {
-            // Repeated, because the allocator may launch more until the next report reaches it.
-            let _ = tasks.try_send(tasks::Message::Input(Input::EndLent));
+        // The task manager comes first, so that it refuses nothing that the meter offers. With a full queue, the next
+        // round tries again.
+        let is_handed_over = tasks.try_send(tasks::Message::Lending(lending)).is_ok();
+        if Some(lending) != told
+            && is_handed_over
+            && meter.try_send(meter::Message::Lending(lending, describe(lending))).is_ok()
+        {
+            match lending.restriction {
+                Some(_) => info!("not lending: {}", describe(lending)),
+                None if told.is_some() => info!("the node's switch and hours allow lending"),
+                None => {}
+            }
+            told = Some(lending);
         }
-        match changes.as_ref().filter(|_| on && is_on) {
+        let is_calm = Some(lending) == told && lending == LocalLending::default();
+        match changes.as_ref().filter(|_| is_calm) {
             Some(changes) => _ = timeout(SLOW_POLL_INTERVAL, changes.next()).await,
             None => sleep(POLL_INTERVAL).await,
         }
@@ -104,5 +166,20 @@ impl DirWatch {
         if self.0.async_io(Interest::READABLE, read).await.is_err() {
             pending::<()>().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_of_an_earlier_release_means_off_and_no_pause_ends_that() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(FILE), "This node lends nothing.\n").unwrap();
+        set(dir.path(), Some(Switch { paused_until_ms: 1, ..Switch::default() })).unwrap();
+        assert_eq!(read(dir.path()).off_until_ms, Switch::FOR_GOOD);
+        set(dir.path(), None).unwrap();
+        assert_eq!(read(dir.path()), Switch::default());
     }
 }

@@ -4,9 +4,14 @@
 //! Systemd stops services in the reverse order of their start. So the tasks still have the network, Docker and
 //! all mounts, and the allocator hears of their ends at once.
 
-use crate::{meter, tasks};
+use crate::{
+    cgroup::Class,
+    meter,
+    runtime::containers::Layout,
+    tasks::{self, TaskView},
+};
 use headroom_agent_core::tasks::Input;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     process::Command,
     sync::{mpsc, oneshot},
@@ -24,8 +29,10 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(75);
 const UPDATES_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Returns at once unless the machine shuts down, else when all tasks have ended.
+/// Returns at once unless the machine shuts down, else when all tasks have ended. Lent ones have `lent_time` for
+/// their exit and the upload of their checkpoints.
 pub(crate) async fn end_tasks(
+    (layout, lent_time): (&Layout, Duration),
     tasks: &mpsc::Sender<tasks::Message>,
     meter: &mpsc::Sender<meter::Message>,
 ) {
@@ -35,20 +42,29 @@ pub(crate) async fn end_tasks(
     info!("the machine shuts down, so all tasks are stopped");
     let _ = meter.try_send(meter::Message::RefuseWork("its machine shuts down"));
     sleep(STEP).await;
-    let mut until = Instant::now() + TASKS_TIMEOUT;
-    let mut have_ended = false;
+    let began = Instant::now();
+    let mut until = began + TASKS_TIMEOUT;
+    let lent_grace_ms = headroom_allocator_core::time::millis(lent_time * 2 / 3);
+    let mut uploads = BTreeSet::new();
     while Instant::now() < until {
         // Tasks that were launched meanwhile end too.
-        let _ = tasks.try_send(tasks::Message::Input(Input::EndWithNode));
         let (answer, view) = oneshot::channel();
-        if tasks.try_send(tasks::Message::Snapshot(answer)).is_ok()
-            && let Ok(view) = view.await
-        {
-            if view.tasks.is_empty() {
+        let _ = tasks.try_send(tasks::Message::Snapshot(answer));
+        let _ = tasks.try_send(tasks::Message::Input(Input::EndWithNode { lent_grace_ms }));
+        if let Ok(view) = view.await {
+            uploads.extend(view.tasks.iter().map(|task| task.container.clone()));
+            uploads.retain(|id| {
+                layout.unsaved_checkpoint(id).is_some() && began.elapsed() < lent_time
+            });
+            if view.tasks.is_empty() && uploads.is_empty() {
                 return;
             }
-            if !have_ended && view.tasks.iter().all(|task| task.state.is_terminal()) {
-                (have_ended, until) = (true, until.min(Instant::now() + UPDATES_TIMEOUT));
+            let is_over = |task: &TaskView| {
+                task.state.is_terminal()
+                    || task.class == Class::Revocable && began.elapsed() >= lent_time
+            };
+            if uploads.is_empty() && view.tasks.iter().all(is_over) {
+                until = until.min(Instant::now() + UPDATES_TIMEOUT);
             }
         }
         sleep(PAUSE).await;

@@ -1,16 +1,23 @@
 //! Removes what a stopped agent has left running: its tasks, their supervisors and its cgroups.
 
+use super::{
+    lending_switch::AgentLock,
+    local_tasks::{self, LocalTask, LocalTaskError},
+};
 use crate::{
-    cgroup::{self, CgroupError, Owner, OwnerError, Tree},
+    cgroup::{self, CgroupError, Owner, OwnerError, Ownership, Tree},
+    guard::ports::ephemeral,
     runtime::{
-        containers::Layout,
+        containers::{Layout, private_dir},
         supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
     },
+    sandbox::removal::remove_tree,
     state::{
         checkpoint::{self, CheckpointError},
         identity::IdentityFile,
     },
 };
+use headroom_agent_core::{local_lending::Restriction, status_update::Kill};
 use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
@@ -28,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub enum TeardownError {
     #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
+    #[error("cannot delete {}: {source}", path.display())]
+    Remove { path: PathBuf, source: io::Error },
     #[error(
         "the supervisor with the pid {0} does not exit; if its task is a container, check that Docker answers"
     )]
@@ -42,6 +51,8 @@ pub enum TeardownError {
     State(#[from] CheckpointError),
     #[error(transparent)]
     Cgroup(#[from] CgroupError),
+    #[error(transparent)]
+    Task(#[from] LocalTaskError),
 }
 
 /// One for each task that runs.
@@ -87,25 +98,98 @@ fn inode(path: &Path) -> Option<(u64, u64)> {
 /// Something is left.
 pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError> {
     let supervisors = supervisors(state_dir)?;
-    let meta = Layout::new(state_dir).meta();
-    let owned = match cgroup::last_parent(&meta)? {
-        None => None,
-        Some(parent) => {
-            let owner = Owner::new(&IdentityFile::load(&meta)?.1.instance, state_dir);
-            match cgroup::set_up(&parent, &owner, &meta) {
-                // Another agent has taken the name, which it can only if no task of this one is there.
-                Err(OwnerError::Owned { .. }) => None,
-                Err(OwnerError::Cgroup(error)) => return Err(error.into()),
-                Ok(owned) => owned,
-            }
-        }
-    };
+    let owned = take_cgroups(state_dir)?;
     let trees = || owned.iter().flat_map(|(tree, _)| tree.with_predecessors());
     trees().for_each(Tree::thaw_tasks);
     for supervisor in &supervisors {
         // On a full disk the task has its own grace period. The wait below notices any other failure.
         let _ = supervisor.kill(Some(GRACE_MS));
     }
+    wait_for(&supervisors)?;
+    trees().try_for_each(remove_cgroups)?;
+    release_ports(state_dir);
+    Ok(supervisors.len())
+}
+
+/// Switches lending off where no agent runs. Removes the cgroups too, unless guaranteed tasks remain. Returns
+/// the bytes that lent tasks have left on a tmpfs or in shared memory.
+///
+/// # Errors
+/// A lent task is left.
+pub fn kill_lent_tasks(state_dir: &Path, _lock: &AgentLock) -> Result<Option<u64>, TeardownError> {
+    let mut supervisors = supervisors(state_dir)?;
+    let owned = take_cgroups(state_dir)?;
+    let trees = || owned.iter().flat_map(|(tree, _)| tree.with_predecessors());
+    let (lent, others): (Vec<_>, Vec<_>) =
+        local_tasks::list(state_dir)?.into_iter().partition(|task| task.is_lent);
+    let kill = Kill::immediate_preemption(Restriction::Off.kill_reason().unwrap_or_default());
+    for task in &lent {
+        // On a full disk its supervisor waits for the grace period, but the cgroup is killed below.
+        let _ = task.kill_without_agent(&kill);
+    }
+    for tree in trees() {
+        let _ = tree.revocable().thaw();
+        tree.thaw_tasks();
+        tree.revocable().kill_all(TIMEOUT)?;
+    }
+    supervisors
+        .retain(|supervisor| others.iter().all(|task| task.supervisor_pid != supervisor.pid()));
+    wait_for(&supervisors)?;
+    remove_private_dirs(&Layout::new(state_dir), &others)?;
+    release_ports(state_dir);
+    let shared_memory_bytes =
+        trees().next().and_then(|tree| tree.revocable().total_shared_memory_bytes().ok());
+    if others.is_empty() {
+        trees().try_for_each(remove_cgroups)?;
+    }
+    Ok(shared_memory_bytes)
+}
+
+/// Ends a pause where no agent runs.
+///
+/// # Errors
+/// The cgroups cannot be found or written.
+pub fn thaw_lent_tasks(state_dir: &Path, _lock: &AgentLock) -> Result<(), TeardownError> {
+    // Looking for cgroups would create them.
+    if supervisors(state_dir)?.is_empty() {
+        return Ok(());
+    }
+    let owned = take_cgroups(state_dir)?;
+    for tree in owned.iter().flat_map(|(tree, _)| tree.with_predecessors()) {
+        tree.revocable().thaw()?;
+        tree.thaw_tasks();
+    }
+    Ok(())
+}
+
+/// Deletes the private `/tmp` of all tasks that have exited.
+fn remove_private_dirs(layout: &Layout, running: &[LocalTask]) -> Result<(), TeardownError> {
+    let containers = fs::read_dir(layout.containers()).into_iter().flatten().flatten();
+    let exited = containers.filter(|dir| running.iter().all(|it| dir.file_name() != *it.container));
+    for path in exited.map(|dir| private_dir(&dir.path())).filter(|path| path.exists()) {
+        remove_tree(&path).map_err(|source| TeardownError::Remove { path, source })?;
+    }
+    Ok(())
+}
+
+fn release_ports(state_dir: &Path) {
+    // They harm nobody until the next reboot.
+    let _ = ephemeral::reserve(&Layout::new(state_dir).meta(), &[]);
+}
+
+fn take_cgroups(state_dir: &Path) -> Result<Option<(Tree, Ownership)>, TeardownError> {
+    let meta = Layout::new(state_dir).meta();
+    let Some(parent) = cgroup::last_parent(&meta)? else { return Ok(None) };
+    let owner = Owner::new(&IdentityFile::load(&meta)?.1.instance, state_dir);
+    match cgroup::set_up(&parent, &owner, &meta) {
+        // Another agent has taken the name, which it can only if no task of this one is there.
+        Err(OwnerError::Owned { .. }) => Ok(None),
+        Err(OwnerError::Cgroup(error)) => Err(error.into()),
+        Ok(owned) => Ok(owned),
+    }
+}
+
+fn wait_for(supervisors: &[SupervisorHandle]) -> Result<(), TeardownError> {
     let start = Instant::now();
     while let Some(running) = supervisors.iter().find(|it| it.is_running()) {
         if start.elapsed() > TIMEOUT {
@@ -113,11 +197,13 @@ pub fn remove_tasks_and_cgroups(state_dir: &Path) -> Result<usize, TeardownError
         }
         sleep(Duration::from_millis(20));
     }
-    for tree in trees() {
-        tree.revocable().kill_all(TIMEOUT)?;
-        tree.root().kill_all(TIMEOUT)?;
-        tree.remove()?;
-        tree.remove_created_ancestors();
-    }
-    Ok(supervisors.len())
+    Ok(())
+}
+
+fn remove_cgroups(tree: &Tree) -> Result<(), CgroupError> {
+    tree.revocable().kill_all(TIMEOUT)?;
+    tree.root().kill_all(TIMEOUT)?;
+    tree.remove()?;
+    tree.remove_created_ancestors();
+    Ok(())
 }

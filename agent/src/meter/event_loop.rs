@@ -116,7 +116,15 @@ impl Meter {
             Message::Signalled(handle) => self.note_signal(handle),
             Message::Gpus(usage) => self.note_gpus(&usage),
             Message::Step(step) => (timers.step, timers.next_step) = (step, now() + step),
-            Message::Lending(may_lend) => self.switch_lending(may_lend),
+            Message::Lending(lending, reason) => self.switch_lending(lending, reason),
+            Message::BelowFloor => {
+                self.is_below_floor = true;
+                self.tell_lending();
+            }
+            Message::Evict(cgroup, why) => {
+                self.guard.lift_disk_limits();
+                self.killer.evict(&cgroup, &why, &self.outputs.kills);
+            }
             Message::ForgetCpuPeaks => self.forecast.forget_cpu_peaks(),
             Message::RefuseWork(why) => self.refusing_work = Some(why),
             Message::ObserveOwners { time, pause_lent } => self.observe_owners(time, pause_lent),

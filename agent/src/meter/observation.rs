@@ -1,4 +1,4 @@
-//! Stops lent tasks for a while: when memory is short, or to measure owners without them.
+//! Stops lent tasks for a while: when memory is short, when the node's owner pauses them, or to measure owners without them.
 //!
 //! If the agent ends meanwhile, they go on when the next one starts.
 
@@ -8,6 +8,7 @@ use crate::{
     config::Config,
     meter::owners::{BUSY_CPUS_MILLI, Lent, Owners},
 };
+use headroom_agent_core::local_lending::Restriction;
 use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
 use std::time::Duration;
@@ -88,6 +89,7 @@ impl Meter {
     pub(super) fn release_lent(&mut self) {
         self.observe_owners(Duration::ZERO, false);
         self.observation.is_short_of_memory = false;
+        self.local_lending = Default::default();
         self.stop_or_continue_lent();
         self.observation.is_over = true;
     }
@@ -98,7 +100,8 @@ impl Meter {
         if observation.until.is_some_and(|until| now() >= until) {
             (observation.until, observation.pause_lent) = (None, false);
         }
-        let freeze = observation.pause_lent || observation.is_short_of_memory;
+        let is_paused = self.local_lending.0.restriction == Some(Restriction::Paused);
+        let freeze = is_paused || observation.pause_lent || observation.is_short_of_memory;
         if freeze == observation.is_frozen || observation.is_over {
             return;
         }

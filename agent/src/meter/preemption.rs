@@ -11,9 +11,13 @@
 
 use super::{KillOrder, KillSink};
 use crate::sys::memory::keep_code_in_memory;
-use crate::{cgroup::Group, guard::kernel_tables, sys::pidfd};
+use crate::{
+    cgroup::{Controller, Group},
+    guard::kernel_tables,
+    sys::pidfd,
+};
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
-use std::{collections::BTreeMap, sync::Once};
+use std::{collections::BTreeMap, path::Path, sync::Once};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;
 
@@ -67,6 +71,18 @@ impl LentKiller {
                 ));
             }
         }));
+    }
+
+    /// Preempts the task that has this directory in the v2 tree.
+    pub(super) fn evict(&mut self, cgroup: &Path, why: &str, manager: &KillSink) {
+        let has_it = |group: &Group| {
+            group.dir(Controller::Unified).is_some_and(|it| cgroup.starts_with(&it.path))
+        };
+        let found = self.groups.iter().find(|(_, (group, is_killed))| !is_killed && has_it(group));
+        if let Some(handle) = found.map(|(handle, _)| *handle) {
+            self.kill(handle, why);
+            manager(KillOrder::Preempt(handle, Kill::immediate_preemption(why)));
+        }
     }
 
     /// Sends SIGKILL to all processes of a task, unless it is being promoted.

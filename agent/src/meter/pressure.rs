@@ -9,6 +9,7 @@ use crate::{
         parse::{MemInfo, cpu_usage_ns},
     },
 };
+use headroom_agent_core::local_lending::LocalLending;
 use headroom_agent_core::reclaim::{
     Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
@@ -182,13 +183,14 @@ impl Meter {
     }
 
     /// Sets the node's own switch for lending.
-    pub(super) fn switch_lending(&mut self, may_lend: bool) {
-        self.may_lend = may_lend;
+    pub(super) fn switch_lending(&mut self, lending: LocalLending, reason: String) {
+        self.local_lending = (lending, reason);
+        self.stop_or_continue_lent();
         self.tell_lending();
     }
 
     /// Tells the allocator between two reports whether the node lends.
-    fn tell_lending(&self) {
+    pub(super) fn tell_lending(&self) {
         let reason = report::why_not_lending(self);
         let change = wire::LendingChange {
             lending: reason.is_none(),

@@ -1,9 +1,13 @@
 //! Converts the measurements of a step to a report.
 
 use super::{Meter, metered::TaskMeter};
-use crate::{cgroup::Class, config::Switch};
+use crate::{
+    cgroup::Class,
+    config::Switch,
+    runtime::containers::{BELOW_FLOOR, free_and_floor},
+};
 use headroom_agent_core::usage::Rates;
-use headroom_allocator_core::command::Usage;
+use headroom_allocator_core::{command::Usage, time::millis};
 use headroom_proto::v1 as wire;
 use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
 
@@ -32,7 +36,7 @@ pub(super) fn task(
 }
 
 /// Why the node lends nothing. `None`: it lends.
-pub(super) fn why_not_lending(meter: &Meter) -> Option<&'static str> {
+pub(super) fn why_not_lending(meter: &Meter) -> Option<&str> {
     if meter.tree.is_none() {
         Some(headroom_allocator_core::explain::NO_CGROUPS)
     } else if meter.cannot_isolate {
@@ -47,8 +51,10 @@ pub(super) fn why_not_lending(meter: &Meter) -> Option<&'static str> {
         Some("a sched_ext scheduler is loaded, under which lent tasks need not yield to others")
     } else if meter.reclaim == Switch::On && meter.cpu_watch.is_robbed() {
         Some("the hypervisor gives much of the CPU time to other machines, and would take more")
-    } else if !meter.may_lend {
-        Some("switched off on the node itself (`headroom lending on --local`)")
+    } else if meter.local_lending.0.restriction.is_some() {
+        Some(&meter.local_lending.1)
+    } else if meter.is_below_floor {
+        Some(BELOW_FLOOR)
     } else if !meter.reclaimer.is_lending() {
         Some(pressure(meter))
     } else {
@@ -79,6 +85,7 @@ pub(super) fn node(
     guard: wire::Guard,
 ) -> wire::NodeReport {
     let reason = why_not_lending(meter);
+    let disk = free_and_floor(&meter.state_dir, meter.disk_floor_bytes);
     let [cpu_warmup, memory_warmup] = meter.forecast.warmups().map(|of| Some(warmup_out(of)));
     wire::NodeReport {
         usage: Some(usage_out(if meter.hides_usage { Usage::default() } else { usage })),
@@ -89,6 +96,7 @@ pub(super) fn node(
         refuses_results: !crate::runtime::containers::can_keep_results(
             &meter.state_dir,
             meter.disk_floor_bytes,
+            meter.lends_only,
         ),
         refusing_work,
         joint_forecast: Some(usage_out(meter.forecast.node.peak_to_keep_free())),
@@ -106,7 +114,14 @@ pub(super) fn node(
             .risk_milli(meter.total)
             .map(|milli| thousandths(milli.into())),
         max_lent_cpus: meter.guard.max_lent_cpus(),
-        // The link adds these two.
+        lends_for_ms: meter.local_lending.0.hours_left(jiff::Timestamp::now()).map(millis),
+        free_disk_mib: disk.map(|(free, floor)| free.minus(floor).bytes >> 20),
+        // Without a fixed number of inodes, a file system reports none.
+        free_inodes: disk
+            .filter(|(_, floor)| floor.inodes > 0)
+            .map(|(free, floor)| free.minus(floor).inodes),
+        // The link adds these.
+        owner_ports: Vec::new(),
         images: Vec::new(),
         lends_gpus: false,
     }

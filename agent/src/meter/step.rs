@@ -22,6 +22,7 @@ const EXPENSIVE_FILES_PERIOD: u64 = 5;
 impl Meter {
     pub(super) fn step(&mut self) {
         self.add_new();
+        self.is_below_floor = self.floors.is_any_undercut();
         self.is_ruled_by_others = scheduler::rules_all_tasks(SCHED_EXT.as_ref());
         self.probe.set_lending(self.has_lent_tasks());
         let cadence = if self.step_number.is_multiple_of(EXPENSIVE_FILES_PERIOD) {

@@ -55,7 +55,7 @@ impl TaskManager {
             Action::StoreKill(handle) => {
                 let task = self.tasks.get(handle)?;
                 info!(task = task.name, reason = ?task.kill.as_ref()?.reason, "killing the task");
-                state_files::store_kill(&self.dir(task)?, task.kill.as_ref()?);
+                crate::runtime::supervisor::store_kill(&self.dir(task)?, task.kill.as_ref()?);
             }
             Action::RemovePayload(handle, uuid) => {
                 state_files::remove_payload(&self.dir(self.tasks.get(handle)?)?, &uuid);
@@ -138,6 +138,8 @@ impl TaskManager {
         for (handle, end) in &ends {
             let _ = self.outputs.meter.try_send(meter::Message::Remove(*handle));
             self.release_disk_space(*handle, end);
+            self.log_batch(*handle);
+            self.count_end(*handle, end);
         }
         ends.into_iter().map(|(handle, end)| Input::Ended(handle, Box::new(end))).collect()
     }

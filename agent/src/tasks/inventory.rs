@@ -1,7 +1,7 @@
 //! The agent's tasks in its hello.
 
 use super::TaskManager;
-use crate::{runtime::containers::Container, sys::clock::unix_ms, tasks::order};
+use crate::{runtime::containers::Container, tasks::order};
 use headroom_agent_core::task::Place;
 use headroom_proto::v1::{self as wire, held_task::Kind};
 use prost::Message as _;
@@ -36,7 +36,9 @@ impl TaskManager {
                 shared_gpu: task.order.shared_gpu,
                 gpus: container.map(|it| it.spec().gpus.clone()).unwrap_or_default(),
                 since_unix_ms: since_unix_ms.unwrap_or_default(),
-                age_ms: since_unix_ms.map_or(0, |since| unix_ms().saturating_sub(since)),
+                age_ms: container
+                    .and_then(Container::age)
+                    .map_or(0, headroom_allocator_core::time::millis),
                 kind: match task.place {
                     Place::Alone => None,
                     Place::Executor => Some(Kind::IsExecutor(true)),

@@ -89,7 +89,7 @@ impl TaskManager {
     fn enter(&mut self, handle: u64, container: Container) -> String {
         let spec = container.spec();
         let id = spec.id.clone();
-        info!(task = spec.task, framework = spec.framework, container = id, "started the task");
+        self.log_start(handle, spec);
         self.containers.insert(handle, container);
         self.measure(handle);
         self.watch(handle);
@@ -101,6 +101,9 @@ impl TaskManager {
         task: &Task,
         mut launch: order::DecodedOrder,
     ) -> Result<PendingStart, StatusUpdate> {
+        if task.revocable {
+            self.check_lending()?;
+        }
         let (handle, role) = (launch.order.handle, launch.order.role.clone());
         let info = &mut launch.info;
         if self.docker_absence.as_ref().is_some_and(|absence| absence.borrow().is_some()) {
@@ -168,11 +171,12 @@ impl TaskManager {
         let gpus = GpuRequest::of(task.order.amounts.gpus(), task.order.shared_gpu);
         let (agent_id, pids_limit) = (&self.place.agent_id, self.pids_limit);
         let secret = launch.info.job.as_ref().map(|job| job.secret.clone()).unwrap_or_default();
+        let accepts_isolation = launch.info.accepts_isolation;
         let mut spec = order::spec(launch, task, agent_id, pids_limit).map_err(failed)?;
         job_environment::add(&mut spec, &secret, &self.allocators);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
-            self.admit(&mut spec)
+            self.admit(&mut spec, accepts_isolation)
                 .map_err(|why| failed(why).with_cause(TaskUser::failure_of(&spec)))?;
         }
         let running = self.tasks.iter().filter(|task| !task.has_ended());

@@ -2,10 +2,12 @@
 
 use super::TaskManager;
 use crate::{
-    cgroup::{CgroupError, Tree},
+    cgroup::{CgroupError, Class, Tree},
     runtime::caches,
     runtime::containers::{ContainerSpec, IsolationPolicy, is_this_machine},
 };
+use headroom_agent_core::status_update::Kill;
+use headroom_allocator_core::tasks::Reason;
 use headroom_client::discovery::Allocators;
 use tokio::sync::watch;
 use tracing::warn;
@@ -30,16 +32,30 @@ impl TaskManager {
     }
 
     /// Refuses a container that may not run here, and isolates it if it must be.
-    pub(super) fn admit(&self, spec: &mut ContainerSpec) -> Result<(), String> {
+    pub(super) fn admit(
+        &self,
+        spec: &mut ContainerSpec,
+        accepts_isolation: bool,
+    ) -> Result<(), String> {
         self.access.check_container(spec)?;
         if let Some(refusal) = self.image_refusal.filter(|_| spec.image.is_some()) {
             return Err(refusal.to_owned());
         }
-        self.isolation.apply(spec);
+        self.isolation.apply(spec, accepts_isolation);
         if self.has_package_cache {
             caches::add_package_cache(self.containerizer.layout(), spec);
         }
         Ok(())
+    }
+
+    /// The kill for a lent container that an earlier agent has started, if the settings no longer allow it.
+    pub(super) fn kill_if_excluded(&self, spec: &ContainerSpec) -> Option<Kill> {
+        let is_excluded = spec.class == Class::Revocable
+            && !spec.is_outer()
+            && (self.access.check_container(spec).is_err()
+                || self.isolation.is_stricter_than(spec));
+        is_excluded
+            .then(|| Kill::new(Reason::Preempted, "the settings of its node no longer allow it"))
     }
 
     /// Sets one bound for all lent tasks. `None`: the default.

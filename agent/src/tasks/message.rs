@@ -5,7 +5,7 @@ use crate::{
     meter::KillOrder,
     tasks::{executors, gpus::UsageByProcess},
 };
-use headroom_agent_core::{status_update::Kill, tasks::Input};
+use headroom_agent_core::{local_lending::LocalLending, status_update::Kill, tasks::Input};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
 use tokio::sync::oneshot;
@@ -50,6 +50,8 @@ pub enum Message {
     Checked(u64),
     /// The store has a new checkpoint of a running task.
     Checkpointed { framework: String, task: String },
+    /// What the node's owner has decided. It is repeated while it may concern a task.
+    Lending(LocalLending),
     /// A task's time limit is near.
     Warn(u64),
     /// A supervisor has ended.

@@ -70,6 +70,7 @@ impl TaskManager {
         let mut task = state_files::recovered(&dir, &spec.id, task);
         if is_running {
             resume(&mut task, &container, policy);
+            task.kill = task.kill.take().or_else(|| self.kill_if_excluded(&spec));
         }
         if task.place == Place::Executor
             && let Err(error) = self.adopt_executor(task.handle(), &container)

@@ -11,7 +11,7 @@ use headroom_agent_core::{
     task::{Place, Task},
 };
 use headroom_allocator_core::resources::MIB;
-use headroom_allocator_core::tasks::TaskState;
+use headroom_allocator_core::tasks::{Eviction, TaskState};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
 use tracing::{error, warn};
@@ -68,6 +68,15 @@ impl TaskManager {
             cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),
             cpu_wait_seconds: usage.cpu_wait_ns.map(|ns| ns as f64 / 1e9),
             cause: update.cause.map(cause_out).unwrap_or_default().into(),
+            evicted_disk_mib: match update.eviction {
+                Some(Eviction::DiskSpace { held_mib, .. }) => Some(held_mib),
+                _ => None,
+            },
+            evicted_inodes: match update.eviction {
+                Some(Eviction::DiskSpace { held_inodes, .. }) => held_inodes,
+                _ => 0,
+            },
+            evicted_by_owner: update.eviction == Some(Eviction::ByOwner),
             ..status
         })
     }

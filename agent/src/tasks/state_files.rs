@@ -2,7 +2,7 @@
 
 use super::legacy_updates;
 use crate::{
-    runtime::write_ahead::WriteAhead,
+    runtime::{supervisor::KILL_REASON_FILE, write_ahead::WriteAhead},
     state::checkpoint::{self, CheckpointError},
 };
 use headroom_agent_core::{
@@ -19,7 +19,6 @@ use std::{
 use tracing::warn;
 
 const UPDATES_FILE: &str = "status_updates.json";
-const KILL_FILE: &str = "kill_reason.json";
 /// Holds a directory for each task in an executor, in the directory of the executor's container.
 const TASKS: &str = "tasks";
 const TASK_FILE: &str = "task.json";
@@ -57,16 +56,9 @@ pub(super) fn recovered(dir: &Path, container: &str, task: Task) -> Task {
     let updates = checkpoint::load_or_set_aside::<UpdateQueue>(&dir.join(UPDATES_FILE));
     let updates = updates.and_then(|stored| stored.map_or_else(|| legacy_updates::read(dir), Ok));
     let updates = updates.inspect_err(aside).ok();
-    let kill = checkpoint::load_or_set_aside::<Kill>(&dir.join(KILL_FILE));
+    let kill = checkpoint::load_or_set_aside::<Kill>(&dir.join(KILL_REASON_FILE));
     let kill = kill.inspect_err(aside).ok().flatten();
     task.recovered(container.to_owned(), updates, kill)
-}
-
-pub(super) fn store_kill(dir: &Path, kill: &Kill) {
-    // After a power cut the task no longer runs. The kill itself must not wait for the disk.
-    if let Err(error) = checkpoint::save_volatile(&dir.join(KILL_FILE), kill) {
-        warn!("cannot store the reason for killing a task: {error}");
-    }
 }
 
 pub(super) fn read_payload(dir: &Path, uuid: &str) -> io::Result<Vec<u8>> {

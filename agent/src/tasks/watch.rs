@@ -1,7 +1,6 @@
 //! Watches a container: its start, the results of its checks, its end.
 
 use super::{Message, TaskManager, warning};
-use crate::sys::clock::unix_ms;
 use crate::sys::file::watch_readable;
 use headroom_agent_core::tasks::Input;
 use headroom_allocator_core::tasks::TaskState;
@@ -31,9 +30,7 @@ impl TaskManager {
         let staging = task.state == TaskState::Staging;
         let starting = staging.then(|| container.starting_file());
         let checks = container.checks_file();
-        let created_ms = container.created_unix_ms().filter(|_| !staging);
-        let has_run =
-            Duration::from_millis(created_ms.map_or(0, |at| unix_ms().saturating_sub(at)));
+        let has_run = container.age().filter(|_| !staging).unwrap_or_default();
         let until_warning = warning::due_after(&container.spec().monitoring)
             .and_then(|due| due.checked_sub(has_run));
         tokio::spawn(async move {

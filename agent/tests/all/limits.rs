@@ -196,6 +196,7 @@ fn a_kill_that_came_before_the_supervisor_is_obeyed() {
         fetch: None,
         rotation: Default::default(),
         boot_id: String::new(),
+        disk_floor_bytes: None,
     };
     let request = KillRequest { grace_ms: None };
     checkpoint::save(&dir.path().join("kill.json"), &request).expect("kill");
@@ -226,6 +227,7 @@ fn a_task_never_runs_outside_the_groups_it_was_promised() {
             fetch: None,
             rotation: Default::default(),
             boot_id: String::new(),
+            disk_floor_bytes: None,
         };
         let exit = supervise(dir.path(), &launch);
         let Outcome::NotStarted(why) = &exit.outcome else { panic!("{exit:?}") };

@@ -28,6 +28,7 @@ fn a_task_of_an_older_agent_runs_on_and_is_found_in_the_new_place() {
         docker: None,
         rotation: Default::default(),
         boot_id: String::new(),
+        disk_floor_bytes: None,
         home: None,
     };
     checkpoint::save(&dir.join("spec.json"), &launch).expect("written");

@@ -6,7 +6,7 @@ use crate::{
     termination::EndCause,
 };
 use base64::engine::general_purpose::STANDARD as BASE64;
-use headroom_allocator_core::tasks::{CheckResult, Reason, TaskState};
+use headroom_allocator_core::tasks::{CheckResult, Eviction, Reason, TaskState};
 use serde::{Deserialize, Serialize};
 
 /// One status, without its uuid.
@@ -46,6 +46,9 @@ pub struct StatusUpdate {
     /// Only with a failure.
     #[serde(default)]
     pub cause: Option<FailureCause>,
+    /// Only with a preemption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction: Option<Eviction>,
 }
 
 /// The results of a task's checks, as its supervisor writes them to `checks.json`.
@@ -86,6 +89,9 @@ pub struct Kill {
     /// For the task's last update.
     #[serde(default)]
     pub cause: Option<FailureCause>,
+    /// Only with a preemption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction: Option<Eviction>,
 }
 
 impl Kill {
@@ -100,6 +106,7 @@ impl Kill {
             warned_until_unix_ms: None,
             is_loss: false,
             cause: None,
+            eviction: None,
         }
     }
 
@@ -131,6 +138,7 @@ impl StatusUpdate {
             memory_kills: 0,
             usage: None,
             cause: None,
+            eviction: None,
         }
     }
 
@@ -197,6 +205,12 @@ impl StatusUpdate {
     #[must_use]
     pub fn failed(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(TaskState::Failed, reason, message)
+    }
+
+    /// The node has stopped lending since the task was placed.
+    #[must_use]
+    pub fn not_lending(reason: &str) -> Self {
+        Self::new(TaskState::Killed, Reason::Preempted, format!("its node lends nothing: {reason}"))
     }
 
     /// The task's description is invalid, so another attempt would fail too.
@@ -308,8 +322,11 @@ impl StatusUpdate {
             _ if is_failure => TaskState::Failed,
             _ => TaskState::Killed,
         };
-        Self::new(state, reason, message.collect::<Vec<_>>().join("; "))
-            .with_cause(kill.and_then(|kill| kill.cause))
+        Self {
+            cause: kill.and_then(|kill| kill.cause),
+            eviction: kill.and_then(|kill| kill.eviction),
+            ..Self::new(state, reason, message.collect::<Vec<_>>().join("; "))
+        }
     }
 
     /// Whether it is the last update of its task.

@@ -97,8 +97,8 @@ impl Tasks {
             Input::Ended(handle, end) => self.ended(turn, handle, *end),
             Input::Kill(handle, kill) => self.kill(turn, handle, kill),
             Input::EndAll => self.end_all(turn),
-            Input::EndWithNode => self.end_with_node(turn),
-            Input::EndLent => self.end_lent(turn),
+            Input::EndWithNode { lent_grace_ms } => self.end_with_node(turn, lent_grace_ms),
+            Input::EndLent(why) => self.end_lent(turn, why),
             Input::Preempt(handle, kill) => self.preempt(turn, handle, &kill),
             Input::Undelivered(handle) => self.undelivered(handle),
             Input::Unheard(handle) | Input::GraceOver(handle) => {

@@ -31,10 +31,10 @@ pub enum Input {
     Kill(u64, Kill),
     /// The allocator has dismissed this agent: all tasks must end.
     EndAll,
-    /// The machine shuts down: all tasks must end, and are lost.
-    EndWithNode,
-    /// Lending was switched off on the node: all tasks on lent resources must end at once.
-    EndLent,
+    /// The machine shuts down: all tasks must end, and are lost. Lent ones get at most this grace period.
+    EndWithNode { lent_grace_ms: u64 },
+    /// All tasks on lent resources must end at once, for this reason.
+    EndLent(&'static str),
     /// The owner of lent resources needs them: this task must end.
     Preempt(u64, Kill),
     /// The request to end a container did not reach its supervisor.

@@ -12,8 +12,6 @@ use headroom_allocator_core::{
 };
 use std::time::Duration;
 
-/// Why lent tasks end when lending is switched off on the node itself.
-const SWITCHED_OFF: &str = "lending was switched off on this node";
 /// The supervisor must end its task this long after the grace period. Afterwards the agent does it.
 const MARGIN: Duration = Duration::from_secs(5);
 
@@ -142,20 +140,22 @@ impl Tasks {
     }
 
     /// Ends all tasks that do not end anyway. Another call ends only new ones.
-    pub(super) fn end_with_node(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn end_with_node(&mut self, turn: &mut Turn<'_>, lent_grace_ms: u64) {
         let why = "its machine shuts down";
         for handle in self.containers(|task| task.kill.is_none()) {
             let kill = Kill::new(Reason::AgentRestarted, why);
-            self.kill(turn, handle, Kill { is_loss: true, ..kill });
+            let lent = self.tasks.get(&handle).filter(|task| task.revocable);
+            let grace_ms = lent.and_then(|task| task.grace_ms).map(|own| own.min(lent_grace_ms));
+            self.kill(turn, handle, Kill { is_loss: true, grace_ms, ..kill });
         }
     }
 
     /// Ends all tasks on lent resources. Another call ends only new ones.
-    pub(super) fn end_lent(&mut self, turn: &mut Turn<'_>) {
-        let is_told = |task: &Task| task.kill.as_ref().is_some_and(|kill| kill.why == SWITCHED_OFF);
+    pub(super) fn end_lent(&mut self, turn: &mut Turn<'_>, why: &str) {
+        let is_told = |task: &Task| task.kill.as_ref().is_some_and(|kill| kill.why == why);
         for handle in self.containers(|task| task.revocable && !is_told(task)) {
             let Some(task) = self.tasks.get(&handle) else { continue };
-            self.kill(turn, handle, task.with_notice(Kill::immediate_preemption(SWITCHED_OFF)));
+            self.kill(turn, handle, task.with_notice(Kill::immediate_preemption(why)));
         }
     }
 
