@@ -4,9 +4,9 @@ use clap::Subcommand;
 
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
-    inspect, invite, job, join, kill, lending, limit, logs, maintenance, members, owners, proxy,
-    ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, top, up, usage, wait,
-    why, yarn,
+    inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
+    owners, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, top,
+    up, usage, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ pub(crate) enum Command {
     Usage(usage::UsageArgs),
     /// Show the cluster's utilization and problems
     #[command(aliases = ["info", "cluster"])]
-    Status,
+    Status(local_node::LocalFlag),
     Top(top::TopArgs),
     Events(events::EventsArgs),
     #[command(alias = "services")]

@@ -24,7 +24,7 @@ use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::foreign_files;
 use crate::output::Output;
-use crate::up::{ROOT_STATE_DIR, default_state_dir};
+use crate::state_dirs::{ROOT_STATE_DIR, default_state_dir};
 
 /// Their directories, each of which has a file `lock`. The allocator's shows that `up` has run here, so it goes last.
 const DAEMONS: [&str; 2] = ["agent", "allocator"];

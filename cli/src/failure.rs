@@ -4,12 +4,13 @@ use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
-use headroom_client::{Client, ClientError};
+use headroom_client::{Allocators, Client, ClientError};
 use headroom_hadoop::YarnError;
 use headroom_sim::{
     forecast::ForecastError, long_jobs::LongJobsError, packing::PackError, schedule::ScheduleError,
 };
 
+use crate::state_dirs;
 use crate::{duration, exit};
 
 /// A command's error.
@@ -68,6 +69,10 @@ impl Failure {
                         .into(),
                 )
             }
+            Failure::Client(ClientError::Unreachable { .. }) if state_dirs::is_member() => Some(
+                "this machine is a node: as root, `status`, `ps`, `owners`, `kill` and `lending` work for it with --local. Other commands need the cluster's allocator, and a sign-in (`headroom join`)"
+                    .into(),
+            ),
             Failure::Client(ClientError::Unreachable { .. }) => Some(
                 "start one with `headroom up`, or name another with --address or HEADROOM_ADDRESS"
                     .into(),
@@ -95,6 +100,12 @@ impl Failure {
             | Failure::LongJobs(_)
             | Failure::Pack(_) => None,
         }
+    }
+
+    /// Whether the command has looked for an allocator on this machine, which is a node of a cluster elsewhere.
+    pub(crate) fn is_about_a_member(&self) -> bool {
+        matches!(self, Failure::Client(ClientError::Unreachable { address, .. })
+            if *address == Allocators::default().to_string() && state_dirs::is_member())
     }
 
     /// The exit code of the process.

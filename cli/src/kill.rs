@@ -11,6 +11,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job::change;
 use crate::job_client;
+use crate::local_node::LocalFlag;
 use crate::output::Output;
 use crate::{duration, state, task_lookup};
 
@@ -20,24 +21,27 @@ use crate::{duration, state, task_lookup};
 Examples:
   headroom kill web-3f9a01 crunch
   headroom kill web-3f9a01 --grace 0s     at once
+  sudo headroom kill --local crunch       on this machine; a queued lent task starts again on another node
 
 It returns when the allocator has accepted the request; `headroom ps -a` shows the result.")]
 pub(crate) struct KillArgs {
     /// Jobs, by name or number, or tasks
     #[arg(value_name = "TASK", required = true)]
-    tasks: Vec<String>,
+    pub(crate) tasks: Vec<String>,
     /// Grace period between SIGTERM and SIGKILL [default: the task's own]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
-    grace: Option<Duration>,
+    pub(crate) grace: Option<Duration>,
     /// Framework ID, if several frameworks have a task of that name
     #[arg(long, value_name = "FRAMEWORK")]
-    framework: Option<String>,
+    pub(crate) framework: Option<String>,
+    #[command(flatten)]
+    pub(crate) local: LocalFlag,
 }
 
 #[derive(Serialize)]
-struct Ordered<'a> {
-    task_id: &'a str,
-    ordered: bool,
+pub(crate) struct Ordered<'a> {
+    pub(crate) task_id: &'a str,
+    pub(crate) ordered: bool,
 }
 
 /// Kills all given tasks, and returns the first failure.

@@ -1,14 +1,16 @@
 //! `headroom lending`: shows who lends what, and sets the switches for lending.
 
+mod node_switch;
 mod overview;
 mod report;
 
 pub(crate) use overview::{limits, notes, switches};
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use headroom_agent::daemon::lending_switch;
+use headroom_agent::daemon::control::Call;
+use headroom_agent_core::local_lending::Restriction;
 use headroom_proto::v1::{
     ForgetCpuPeaksRequest, LendingMode, SetLendingRequest, set_lending_request::Scope,
 };
@@ -17,9 +19,10 @@ use serde::Serialize;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::json::AgentRecord;
+use crate::local_node::{self, LocalFlag, Node};
 use crate::output::Output;
-use crate::trial::{self, TrialOptions};
-use crate::{agents, duration, this_machine, up, words};
+use crate::trial::{self, Source, TrialOptions};
+use crate::{agents, duration, this_machine, words};
 
 /// Show what nodes lend, or switch lending on and off
 #[derive(Debug, Args)]
@@ -37,27 +40,26 @@ Examples:
   headroom lending off                   nothing is lent any more in the whole cluster
   headroom lending off --node node7      node7 lends nothing
   headroom lending off --role batch      the frameworks of role batch are lent nothing
-  headroom lending off --local           on the node itself, without the allocator, as the agent's user
+  sudo headroom lending off --local      on the node itself, without the allocator or the agent
+  sudo headroom lending pause --for 15m  freezes this machine's lent tasks during a deploy
+  sudo headroom lending drain            lets them finish, and starts no new ones
   headroom lending trial --for 30m       do this machine's other processes wait longer beside lent tasks?")]
 pub(crate) struct LendingArgs {
     /// New lending mode, or a subcommand
     #[arg(value_enum)]
     mode: Option<Mode>,
     /// Apply to the whole cluster (the default)
-    #[arg(long, requires = "mode", group = "scope")]
+    #[arg(long, requires = "mode", group = "scope", conflicts_with = "local")]
     all: bool,
     /// Apply to this node, by name or agent ID
-    #[arg(long, value_name = "NODE", requires = "mode", group = "scope")]
+    #[arg(long, value_name = "NODE", requires = "mode", group = "scope", conflicts_with = "local")]
     node: Option<String>,
     /// Apply to this role and its subroles
-    #[arg(long, value_name = "ROLE", requires = "mode", group = "scope")]
+    #[arg(long, value_name = "ROLE", requires = "mode", group = "scope", conflicts_with = "local")]
     role: Option<String>,
-    /// Apply to this machine without the allocator, through its agent's state directory [default: as of `headroom
-    /// up`]
-    #[arg(long, value_name = "DIR", requires = "mode", group = "scope")]
-    #[arg(num_args = 0..=1, require_equals = true)]
-    local: Option<Option<PathBuf>>,
-    /// Duration of a trial [default: 10m]
+    #[command(flatten)]
+    local: LocalFlag,
+    /// Duration of a trial or a pause [default: 10m], or of `off --local` or `drain` [default: until `on --local`]
     #[arg(long = "for", value_name = "DURATION", value_parser = duration::parse_positive)]
     time: Option<Duration>,
     /// URL that a trial requests repeatedly, to compare response times
@@ -72,16 +74,20 @@ pub(crate) struct LendingArgs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Mode {
+pub(crate) enum Mode {
     On,
     Off,
     /// Lend nothing, and show what would be lent
     Shadow,
+    /// Freeze this machine's lent tasks for a time
+    Pause,
+    /// Let this machine's lent tasks finish, and start no new ones
+    Drain,
     /// Measure whether the node's services wait longer beside lent tasks
     Trial,
     /// Show the CPU-hours lent by node and user, work lost to preemption, and the guard's actions
     Report,
-    /// Reset a node's CPU peak history, so that it lends more again
+    /// Reset a node's CPU peak history, so that it lends more again; with --local also the ports that owners no longer use
     Forget,
 }
 
@@ -91,7 +97,9 @@ impl From<Mode> for LendingMode {
             Mode::On => LendingMode::On,
             Mode::Off => LendingMode::Off,
             Mode::Shadow => LendingMode::Shadow,
-            Mode::Trial | Mode::Report | Mode::Forget => LendingMode::Unspecified,
+            Mode::Pause | Mode::Drain | Mode::Trial | Mode::Report | Mode::Forget => {
+                LendingMode::Unspecified
+            }
         }
     }
 }
@@ -108,73 +116,75 @@ struct Listing<'a> {
 }
 
 impl LendingArgs {
+    pub(crate) fn mode_on_node(&self) -> Result<Option<Mode>, Failure> {
+        self.check(true)?;
+        Ok(self.mode)
+    }
+
     /// Refuses flags that the command would ignore.
-    fn check(&self) -> Result<(), Failure> {
-        let is_of_nodes = matches!(self.mode, Some(Mode::Report | Mode::Forget));
-        let text = if self.mode != Some(Mode::Report) && self.since.or(self.by).is_some() {
+    fn check(&self, is_local: bool) -> Result<(), Failure> {
+        use Mode::{Drain, Forget, Off, Pause, Report, Shadow, Trial};
+        let is = |modes: &[Mode]| self.mode.is_some_and(|mode| modes.contains(&mode));
+        let text = if !is(&[Report]) && self.since.or(self.by).is_some() {
             "--since and --by belong to `headroom lending report`"
-        } else if is_of_nodes && (self.all || self.role.is_some() || self.local.is_some()) {
-            "--all, --role and --local choose a switch; `report` and `forget` take only --node"
+        } else if !is(&[Trial]) && self.probe.is_some() {
+            "--probe belongs to `headroom lending trial`"
+        } else if self.time.is_some() && !is(&[Trial]) && !(is_local && is(&[Off, Pause, Drain])) {
+            "--for belongs to `headroom lending trial`, `pause`, `drain` and `off --local`"
+        } else if is(&[Report, Forget]) && (self.all || self.role.is_some()) {
+            "--all and --role choose a switch; `report` and `forget` take only --node or --local"
+        } else if is(&[Trial]) && (self.all || self.role.is_some()) {
+            "a trial is about one node; name it with --node, or leave that out for this machine"
+        } else if is(&[Pause, Drain]) && !is_local {
+            "`pause` and `drain` are for the node's owner: run them there, as root"
+        } else if is(&[Shadow]) && is_local {
+            "a node's own switch has no shadow mode; use --node"
         } else {
             return Ok(());
         };
         Err(Failure::Usage(text.into()))
     }
 
-    /// The trial that is asked for, if one is.
-    fn trial(&self) -> Result<Option<TrialOptions<'_>>, Failure> {
-        let is_trial = self.mode == Some(Mode::Trial);
-        if !is_trial && (self.time.is_some() || self.probe.is_some()) {
-            return Err(Failure::Usage(
-                "--for and --probe belong to `headroom lending trial`".into(),
-            ));
-        }
-        if is_trial && (self.all || self.role.is_some() || self.local.is_some()) {
-            let text = "a trial is about one node; name it with --node, or leave that out for this machine";
-            return Err(Failure::Usage(text.into()));
-        }
+    fn trial(&self) -> TrialOptions<'_> {
         let (node, probe) = (self.node.as_deref(), self.probe.as_deref());
-        let time = self.time.unwrap_or(USUAL_TRIAL);
-        Ok(is_trial.then_some(TrialOptions { node, time, probe }))
+        TrialOptions { node, time: self.time.unwrap_or(USUAL_TRIAL), probe }
     }
 
-    /// Sets this machine's own switch, if that is asked for. Needs no allocator.
-    pub(crate) fn set_locally(&self, output: Output) -> Option<Result<(), Failure>> {
-        let is_switch = |mode: &Mode| LendingMode::from(*mode) != LendingMode::Unspecified;
-        let (dir, mode) = (self.local.clone()?, self.mode.filter(is_switch)?);
-        let dir = dir.unwrap_or_else(up::default_agent_dir);
-        Some(self.check().and_then(|()| set_locally(dir, mode, output)))
+    fn report(&self) -> report::Options<'_> {
+        report::Options { since: self.since, by: self.by, node: self.node.as_deref() }
+    }
+
+    pub(crate) fn local_flag(&self) -> Option<&LocalFlag> {
+        let flag = match self.mode {
+            Some(Mode::Pause | Mode::Drain) if !self.local.is_set() => &local_node::LOCAL,
+            _ => &self.local,
+        };
+        (!self.all && self.node.is_none() && self.role.is_none()).then_some(flag)
     }
 }
 
-#[derive(Serialize)]
-struct Local {
-    state_dir: PathBuf,
-    lending: &'static str,
-    agent_runs: bool,
-}
-
-fn set_locally(state_dir: PathBuf, mode: Mode, output: Output) -> Result<(), Failure> {
-    let dir = state_dir.display();
-    if mode == Mode::Shadow {
-        return Err(Failure::Usage("a node's own switch has no shadow mode; use --node".into()));
-    }
-    let agent_runs = lending_switch::agent_runs(&state_dir).map_err(|error| {
-        Failure::Usage(format!(
-            "{dir} is not the state directory of an agent: {error}; use --local=DIR"
-        ))
-    })?;
-    lending_switch::set(&state_dir, mode == Mode::On)
-        .map_err(|source| Failure::Io { action: "cannot set this node's switch", source })?;
-    let lending = words::lending(mode.into());
-    let text = match (mode, agent_runs) {
-        (Mode::On, _) => {
-            "this node lends again, as far as the allocator's switches allow it".into()
+/// With `--local`.
+pub(crate) async fn on_node(
+    args: &LendingArgs,
+    mode: Mode,
+    node: &Node,
+    output: Output,
+) -> Result<(), Failure> {
+    let restriction = match mode {
+        Mode::Trial => return trial::trial(&args.trial(), Source::Node(node), output).await,
+        Mode::Report => return report::of_node(&args.report(), node, output).await,
+        Mode::Forget => {
+            let agent_id = node.state().await?.agent.agent_id;
+            node.call(Call::Forget(())).await?;
+            let text = "in some seconds, this node forgets its CPU peaks and the ports that its owners no longer use";
+            return output.either(&Forgotten { agent_id }, || text.to_owned());
         }
-        (_, true) => "this node lends nothing; its lent tasks are killed within a second".into(),
-        (_, false) => format!("no agent runs in {dir}: lent tasks are killed when it starts"),
+        Mode::On => None,
+        Mode::Pause => Some(Restriction::Paused),
+        Mode::Drain => Some(Restriction::Draining),
+        Mode::Off | Mode::Shadow => Some(Restriction::Off),
     };
-    output.either(&Local { state_dir, lending, agent_runs }, || text)
+    node_switch::set(node, restriction, args.time, output).await
 }
 
 pub(crate) async fn lending(
@@ -182,16 +192,13 @@ pub(crate) async fn lending(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    args.check()?;
-    if let Some(options) = args.trial()? {
-        return trial::trial(&options, client, output).await;
-    }
-    let (since, by, node) = (args.since, args.by, args.node.as_deref());
+    args.check(false)?;
     match args.mode {
-        Some(Mode::Report) => {
-            return report::report(&report::Options { since, by, node }, client, output).await;
+        Some(Mode::Trial) => {
+            return trial::trial(&args.trial(), Source::Allocator(client), output).await;
         }
-        Some(Mode::Forget) => return forget(node, client, output).await,
+        Some(Mode::Report) => return report::report(&args.report(), client, output).await,
+        Some(Mode::Forget) => return forget(args.node.as_deref(), client, output).await,
         Some(mode) => set(args, mode, client).await?,
         None => {}
     }

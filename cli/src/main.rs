@@ -36,6 +36,8 @@ mod json;
 mod kill;
 mod lending;
 mod limit;
+mod local;
+mod local_node;
 mod log_reader;
 mod logs;
 mod maintenance;
@@ -65,6 +67,7 @@ mod signals;
 mod simulate;
 mod slurm;
 mod state;
+mod state_dirs;
 mod status;
 mod symlinks;
 mod table;
@@ -245,17 +248,25 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
             return registry::registry(args, address, output).await.map(|()| exit::OK);
         }
         Command::Yarn(args) => return yarn::yarn(args, address, output).await.map(|()| exit::OK),
-        Command::Lending(args) => {
-            if let Some(done) = args.set_locally(output) {
-                return done.map(|()| exit::OK);
-            }
-        }
         _ => {}
     }
-    let client = match &command {
-        Command::Wait(_) => retry::connect(address, None, output).await?,
-        Command::Logs(args) if args.follow => retry::connect(address, None, output).await?,
-        _ => Client::connect(address).await?,
+    let local = local::flag_of(&command);
+    if let Some(flag) = local.filter(|flag| flag.is_set()) {
+        return local::run(&command, flag, output).await.map(|()| exit::OK);
+    }
+    let connected = match &command {
+        Command::Wait(_) => retry::connect(address, None, output).await,
+        Command::Logs(args) if args.follow => retry::connect(address, None, output).await,
+        _ => Client::connect(address).await.map_err(Failure::from),
+    };
+    let client = match (connected, local) {
+        (Err(failure), Some(flag)) if failure.is_about_a_member() => {
+            output::note(
+                "headroom: this shell is not signed in to a cluster, so this is only about this node (--local)",
+            );
+            return local::run(&command, flag, output).await.map(|()| exit::OK);
+        }
+        (connected, _) => connected?,
     };
     match &command {
         Command::Invite(args) => invite::invite(args, &client, output).await?,
@@ -275,7 +286,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Queue(args) => queue::queue(args, &client, output).await?,
         Command::Usage(args) => usage::usage(args, &client, output).await?,
         Command::Why(args) => return why::why(args, &client, output).await,
-        Command::Status => status::status(&client, output).await?,
+        Command::Status(_) => status::status(&client, output).await?,
         Command::Top(args) => top::top(args, &client, output).await?,
         Command::Events(args) => events::events(args, &client, output).await?,
         Command::Owners(args) => owners::owners(args, &client, output).await?,

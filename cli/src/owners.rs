@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::io_record::{self, HEADINGS};
+use crate::local_node::LocalFlag;
 use crate::output::{Output, Tone};
 use crate::owner_record::{OwnerRecord, records};
 use crate::table::{self, Column, Item};
@@ -25,8 +26,16 @@ cache. Columns without values are left out; --json has each disk.
 `headroom lending trial` tells whether lent tasks are the reason of a wait.")]
 pub(crate) struct OwnersArgs {
     /// Node name or agent ID [default: all]
-    #[arg(value_name = "NODE")]
+    #[arg(value_name = "NODE", conflicts_with = "local")]
     node: Option<String>,
+    #[command(flatten)]
+    local: LocalFlag,
+}
+
+impl OwnersArgs {
+    pub(crate) fn local_flag(&self) -> Option<&LocalFlag> {
+        self.node.is_none().then_some(&self.local)
+    }
 }
 
 #[derive(Serialize)]
@@ -50,6 +59,10 @@ pub(crate) async fn owners(
         Some(name) => vec![agents::find(name, client).await?],
         None => client.cluster_and_owners().await?.agents,
     };
+    print(&nodes, output)
+}
+
+pub(crate) fn print(nodes: &[AgentState], output: Output) -> Result<(), Failure> {
     if output.json {
         let of_node = |node: &AgentState| NodeOwners {
             agent_id: node.agent_id.clone(),
@@ -58,7 +71,7 @@ pub(crate) async fn owners(
         };
         return output.json(&Listing { nodes: nodes.iter().map(of_node).collect() });
     }
-    output.line(page(&nodes, table::room(), output))
+    output.line(page(nodes, table::room(), output))
 }
 
 const COLUMNS: [Column; 13] = [

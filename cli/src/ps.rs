@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::io_record::{self, HEADINGS, IoRecord};
 use crate::json::TaskRecord;
+use crate::local_node::LocalFlag;
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration, state, waiting};
@@ -26,6 +27,7 @@ Examples:
   headroom ps                         what runs now, and what is pending
   headroom ps -l                      more columns: framework, role, ports, user, command
   headroom ps -a --role batch         also finished tasks, of one role
+  sudo headroom ps --local            who runs what on this machine, without the allocator
   headroom ps -q --node NAME          only the task ids
   headroom ps --json | jq -r '.tasks[] | select(.revocable) | .task_id'
 
@@ -34,23 +36,25 @@ lent resources. The tasks of a large array share a row, unless -l, -q or a filte
 `headroom owners --help` explains the columns for disk, page cache and network.")]
 pub(crate) struct PsArgs {
     /// Include the newest 1,000 finished tasks
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "local")]
     all: bool,
     /// Show more columns: node, framework, role, ports, user, command, CPU wait, disk, page cache, network
     #[arg(short, long, conflicts_with_all = ["json", "quiet"])]
     long: bool,
     /// Print only task ids
     #[arg(short, long, conflicts_with = "json")]
-    quiet: bool,
+    pub(crate) quiet: bool,
     /// Only tasks of this framework (id or name)
-    #[arg(long, value_name = "FRAMEWORK")]
+    #[arg(long, value_name = "FRAMEWORK", conflicts_with = "local")]
     framework: Option<String>,
     /// Only tasks of this role
-    #[arg(long, value_name = "ROLE")]
+    #[arg(long, value_name = "ROLE", conflicts_with = "local")]
     role: Option<String>,
     /// Only tasks on this node (host name or agent id)
-    #[arg(long, value_name = "NODE")]
+    #[arg(long, value_name = "NODE", conflicts_with = "local")]
     node: Option<String>,
+    #[command(flatten)]
+    local: LocalFlag,
 }
 
 #[derive(Serialize)]
@@ -111,6 +115,11 @@ pub(crate) async fn ps(args: &PsArgs, client: &Client, output: Output) -> Result
 }
 
 impl PsArgs {
+    pub(crate) fn local_flag(&self) -> Option<&LocalFlag> {
+        let has_filter = [&self.framework, &self.role, &self.node].iter().any(|it| it.is_some());
+        (!self.all && !has_filter).then_some(&self.local)
+    }
+
     fn wants(&self, task: &TaskInstance) -> bool {
         let is = |wanted: &Option<String>, has: [&str; 2]| {
             wanted.as_ref().is_none_or(|wanted| has.contains(&wanted.as_str()))

@@ -12,7 +12,7 @@ use crate::confirm::confirm;
 use crate::failure::Failure;
 use crate::members::{self, Row};
 use crate::output::Output;
-use crate::up;
+use crate::state_dirs;
 
 const OPEN: &str = "everybody who reaches the allocator gets in, and is root on all nodes";
 
@@ -57,7 +57,7 @@ impl SecureArgs {
 
 /// Lets this machine's allocator replace the cluster's key.
 pub(crate) fn replace_key(args: &SecureArgs, output: Output) -> Result<(), Failure> {
-    let own = || up::default_state_dir().join("allocator");
+    let own = || state_dirs::default_state_dir().join("allocator");
     let state_dir = args.state_dir.clone().unwrap_or_else(own);
     if !args.yes {
         confirm(

@@ -7,23 +7,25 @@
 
 mod probe;
 mod report;
+mod source;
+
+pub(crate) use source::Source;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::Add as _;
 use std::time::Duration;
 
-use headroom_proto::v1::{AgentState, Cluster, ObserveOwnersRequest, TaskInstance, TaskState};
+use headroom_proto::v1::AgentState;
 use headroom_trial::resources;
 use headroom_trial::window::{Pair, Window};
 use tokio::time::sleep;
 
 use self::probe::Probe;
-use crate::client::{Client, Subject, Translate as _};
+use crate::duration;
 use crate::failure::Failure;
 use crate::io_record::IoRecord;
 use crate::output::{Output, note};
 use crate::signals::Signals;
-use crate::{agents, duration, this_machine};
 use report::Report;
 
 /// A trial has about this many windows, if they are neither too short nor too long.
@@ -49,10 +51,10 @@ pub(crate) struct TrialOptions<'a> {
 
 pub(crate) async fn trial(
     options: &TrialOptions<'_>,
-    client: &Client,
+    source: Source<'_>,
     output: Output,
 ) -> Result<(), Failure> {
-    let step = step_of(&client.cluster(false).await?);
+    let step = source.step().await?.min(LONGEST);
     let shortest = SHORTEST.max(step * STEPS);
     let length = (options.time / WINDOWS).clamp(shortest, LONGEST.max(shortest));
     let pairs =
@@ -65,10 +67,10 @@ pub(crate) async fn trial(
         );
         return Err(Failure::Usage(text));
     }
-    let node = find_node(options.node, client).await?;
+    let node = find_node(options.node, source).await?;
     let probe = options.probe.map(Probe::start).transpose()?;
     let (mut signals, _third_signal) = Signals::listen()?;
-    let mut trial = Trial { client, node, length, step, probe, last: None, pairs: Vec::new() };
+    let mut trial = Trial { source, node, length, step, probe, last: None, pairs: Vec::new() };
     note(format_args!(
         "headroom: compares {pairs} pairs of windows of {} on {}; Ctrl-C stops it early",
         duration::print(length),
@@ -84,6 +86,7 @@ pub(crate) async fn trial(
     let report = Report::of(&trial.node.hostname, length, &trial.pairs, why);
     let record = report.record();
     if !record.rows.is_empty()
+        && let Source::Allocator(client) = source
         && let Err(status) = client.operator().record_trial(record).await
         && status.code() != tonic::Code::Unimplemented
     {
@@ -93,7 +96,7 @@ pub(crate) async fn trial(
 }
 
 struct Trial<'a> {
-    client: &'a Client,
+    source: Source<'a>,
     node: AgentState,
     length: Duration,
     step: Duration,
@@ -108,7 +111,7 @@ impl Trial<'_> {
     async fn run(&mut self, pairs: u32) -> Result<Option<String>, Failure> {
         self.observe(LEASE, false).await?;
         sleep(REPORT + self.step).await;
-        self.last = Some(self.sample().await?.0);
+        self.last = Some(self.source.sample(&self.node).await?.0);
         for _ in 0..pairs {
             let alone_first = RandomState::new().hash_one(()).is_multiple_of(2);
             let first = self.window(alone_first).await?;
@@ -133,7 +136,7 @@ impl Trial<'_> {
         }
         sleep(self.length).await;
         let answers = self.probe.as_ref().map(Probe::take);
-        let (now, lent) = self.sample().await?;
+        let (now, lent) = self.source.sample(&self.node).await?;
         let paused = now.owners.as_ref().is_some_and(|owners| owners.lent_is_paused);
         if alone && !paused {
             return Err(cannot_pause(&now.hostname));
@@ -154,51 +157,14 @@ impl Trial<'_> {
     }
 
     async fn observe(&self, time: Duration, pause_lent: bool) -> Result<(), Failure> {
-        let agent_id = self.node.agent_id.clone();
-        let request = ObserveOwnersRequest { agent_id, for_ms: duration::millis(time), pause_lent };
-        let answer = self.client.operator().observe_owners(request).await;
-        let subject = Subject::Node(&self.node.hostname);
-        answer.map_err(|e| self.client.failure("cannot run the trial", &e, subject)).map(|_| ())
+        self.source.observe(&self.node, time, pause_lent).await
     }
-
-    /// The node, and the I/O of each lent task that runs there.
-    async fn sample(&self) -> Result<(AgentState, Vec<IoRecord>), Failure> {
-        let cluster = self.client.cluster_and_owners().await?;
-        let lent = lent_tasks(&cluster, &self.node.agent_id);
-        let lent = lent.map(|task| IoRecord::of(task.io.as_ref())).collect();
-        let node = cluster.agents.into_iter().find(|node| node.agent_id == self.node.agent_id);
-        let node = node.filter(|node| node.connected).ok_or_else(|| away(&self.node.hostname))?;
-        Ok((node, lent))
-    }
-}
-
-/// How long a step of the cluster takes, rounded down: the uptime includes a part of the next step, and
-/// steps begin a little late.
-fn step_of(cluster: &Cluster) -> Duration {
-    let step_ms = cluster.uptime_ms / cluster.step.saturating_add(1);
-    Duration::from_millis((step_ms / 100).max(1) * 100).min(LONGEST)
-}
-
-fn lent_tasks<'a>(
-    cluster: &'a Cluster,
-    agent_id: &'a str,
-) -> impl Iterator<Item = &'a TaskInstance> {
-    let tasks =
-        cluster.tasks.iter().filter(move |task| task.agent_id == agent_id && task.revocable);
-    tasks.filter(|task| task.state() == TaskState::Running)
 }
 
 /// The node to try it on, if lent tasks run there.
-async fn find_node(name: Option<&str>, client: &Client) -> Result<AgentState, Failure> {
-    let node = match name {
-        Some(name) => agents::find(name, client).await?,
-        None => this_machine::find(client).await?,
-    };
-    if !node.connected {
-        return Err(away(&node.hostname));
-    }
-    let cluster = client.cluster(false).await?;
-    if lent_tasks(&cluster, &node.agent_id).next().is_none() {
+async fn find_node(name: Option<&str>, source: Source<'_>) -> Result<AgentState, Failure> {
+    let (node, lent) = source.sample(&source.find(name).await?).await?;
+    if lent.is_empty() {
         let text = format!(
             "no lent task runs on {}, so there is nothing to compare; start some with \
              `headroom run --detach --revocable`, then try again",
@@ -209,30 +175,10 @@ async fn find_node(name: Option<&str>, client: &Client) -> Result<AgentState, Fa
     Ok(node)
 }
 
-fn away(node: &str) -> Failure {
-    Failure::Call {
-        action: "cannot run the trial",
-        message: format!("node {node} does not answer"),
-    }
-}
-
 fn cannot_pause(node: &str) -> Failure {
     let message = format!(
         "{node} did not pause its lent tasks; its agent's log has the reason. `headroom owners` still \
          shows how long each service waits, and how often a lent task ran instead"
     );
     Failure::Call { action: "cannot compare", message }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_step_of_a_second_allows_a_trial_of_30_seconds() {
-        for (step, uptime_ms) in [(0, 900), (3, 3_950), (1_000, 1_001_700)] {
-            let step = step_of(&Cluster { step, uptime_ms, ..Cluster::default() });
-            assert!(step * STEPS <= SHORTEST && step.as_millis() >= 700, "{step:?}");
-        }
-    }
 }

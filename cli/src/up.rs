@@ -18,8 +18,8 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::signals::Signals;
+use crate::state_dirs::default_state_dir;
 
-pub(crate) const ROOT_STATE_DIR: &str = "/var/lib/headroom";
 /// Where commands look for a cluster by default.
 const USUAL: &str = "http://127.0.0.1:5050";
 const WITHOUT_CGROUPS: &str = "Tasks run here, but without limits, and nothing is lent. `headroom doctor` says what is missing.";
@@ -119,7 +119,7 @@ pub(crate) async fn up(args: &UpArgs, output: Output) -> Result<(), Failure> {
         )
     })?;
     let (ended, stop) = tokio::sync::oneshot::channel::<()>();
-    tokio::spawn(welcome(address, agent.lend_only, output));
+    tokio::spawn(welcome(address, agent.lend_only && !agent.is_strict(), output));
     let mut agent = tokio::spawn(boxed::run(agent, Box::pin(async { drop(stop.await) })));
     let mut error = None;
     let stopped = running
@@ -208,23 +208,6 @@ fn agent_config(args: &UpArgs, state_dir: PathBuf) -> Result<AgentConfig, Failur
         ..AgentFlags::default()
     })
     .map_err(usage)
-}
-
-/// The state directory of this machine's agent, as its user has set it or by default.
-pub(crate) fn default_agent_dir() -> PathBuf {
-    let set = |name| std::env::var_os(name).map(PathBuf::from);
-    let of_up = || set("HEADROOM_STATE_DIR").unwrap_or_else(default_state_dir).join("agent");
-    set("HEADROOM_AGENT_STATE_DIR").unwrap_or_else(of_up)
-}
-
-/// The default state directory of root or of a user (file-hierarchy(7)).
-pub(crate) fn default_state_dir() -> PathBuf {
-    if geteuid().is_root() {
-        return ROOT_STATE_DIR.into();
-    }
-    let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-    let base = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).or_else(home);
-    base.unwrap_or_else(|| "/tmp".into()).join("headroom")
 }
 
 fn usage(fault: impl std::fmt::Display) -> Failure {

@@ -17,7 +17,7 @@ use crate::signals::Signals;
 use crate::user::default_user;
 use crate::{
     amount::{self, Memory},
-    duration, up,
+    duration, state_dirs,
 };
 
 /// Pause between two looks at a YARN that is starting.
@@ -94,7 +94,7 @@ pub(crate) async fn yarn(
     address: &Allocators,
     output: Output,
 ) -> Result<(), Failure> {
-    let root = args.dir.clone().unwrap_or_else(|| up::default_state_dir().join("yarn"));
+    let root = args.dir.clone().unwrap_or_else(|| state_dirs::default_state_dir().join("yarn"));
     // Daemons have other working directories.
     let root = std::path::absolute(root)
         .map_err(|source| Failure::Io { action: "cannot find the directory", source })?;

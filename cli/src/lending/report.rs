@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use headroom_agent::daemon::control::Call;
 use headroom_proto::v1::{GetLendingReportRequest, LendingReport, LendingRow, LendingTotals};
 use headroom_server::clock::since_1970;
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::local_node::Node;
 use crate::output::{Output, Tone, cell, number};
 use crate::{amount::hours, duration};
 
@@ -94,12 +96,7 @@ pub(super) async fn report(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let since = since_1970().saturating_sub(options.since.unwrap_or(DEFAULT_SINCE));
-    let mut request = GetLendingReportRequest {
-        since_ms: duration::millis(since),
-        bucket_ms: options.by.map_or(0, duration::millis),
-        hostname: options.node.unwrap_or_default().to_owned(),
-    };
+    let mut request = options.request();
     let mut report = ask(request.clone(), client).await?;
     // A node that has left is still in the report. Any other name is an agent's id, or a mistake.
     if let Some(node) = options.node.filter(|_| report.nodes.is_empty()) {
@@ -110,8 +107,35 @@ pub(super) async fn report(
             report = ask(request, client).await?;
         }
     }
-    let record = record(&report);
-    output.either(&record, || text(&record, options.by.is_some(), output))
+    options.print(&report, output)
+}
+
+/// The node's own report.
+pub(super) async fn of_node(
+    options: &Options<'_>,
+    node: &Node,
+    output: Output,
+) -> Result<(), Failure> {
+    options.print(
+        &node.call(Call::Report(options.request())).await?.report.unwrap_or_default(),
+        output,
+    )
+}
+
+impl Options<'_> {
+    fn request(&self) -> GetLendingReportRequest {
+        let since = since_1970().saturating_sub(self.since.unwrap_or(DEFAULT_SINCE));
+        GetLendingReportRequest {
+            since_ms: duration::millis(since),
+            bucket_ms: self.by.map_or(0, duration::millis),
+            hostname: self.node.unwrap_or_default().to_owned(),
+        }
+    }
+
+    fn print(&self, report: &LendingReport, output: Output) -> Result<(), Failure> {
+        let record = record(report);
+        output.either(&record, || text(&record, self.by.is_some(), output))
+    }
 }
 
 async fn ask(request: GetLendingReportRequest, client: &Client) -> Result<LendingReport, Failure> {
@@ -197,7 +221,7 @@ fn headline(record: &Record<'_>) -> String {
          limits set by the guard: {guard_actions}",
         hours(cpu_hours),
         duration::local_time(record.from_ms),
-        if is_all { ", when this allocator's data begins" } else { "" },
+        if is_all { ", when its data begins" } else { "" },
         hours(lost_cpu_hours),
     )
 }

@@ -10,7 +10,7 @@ use headroom_tls::Key;
 
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::up;
+use crate::state_dirs;
 
 /// Back up or restore the cluster's key
 ///
@@ -47,7 +47,7 @@ struct Place {
 pub(crate) fn key(args: &KeyArgs, output: Output) -> Result<(), Failure> {
     let (KeyCommand::Save { place, file } | KeyCommand::Restore { place, file }) = &args.command;
     let directory = place.state_dir.clone();
-    let directory = directory.unwrap_or_else(|| up::default_state_dir().join("allocator"));
+    let directory = directory.unwrap_or_else(|| state_dirs::default_state_dir().join("allocator"));
     let own = directory.join("cluster.key");
     let (key, to) = match &args.command {
         KeyCommand::Save { .. } => {

@@ -16,7 +16,15 @@ fn task(name: &str, state: TaskState) -> TaskInstance {
 }
 
 fn args() -> PsArgs {
-    PsArgs { all: false, long: false, quiet: false, framework: None, role: None, node: None }
+    PsArgs {
+        all: false,
+        long: false,
+        quiet: false,
+        framework: None,
+        role: None,
+        node: None,
+        local: LocalFlag::default(),
+    }
 }
 
 #[test]

@@ -46,7 +46,7 @@ const OF_USERS: [&str; 5] = [
 ];
 const NOBODY: u32 = 65_534;
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 40;
+const NOT_RUN: usize = 41;
 
 #[derive(Debug)]
 struct Block {
@@ -243,6 +243,7 @@ documents! {
     checkpoints: "docs/guides/checkpoints.md",
     store: "docs/guides/store.md",
     slurm: "docs/guides/slurm.md",
+    controlling: "docs/guides/controlling-a-server.md",
     forecast: "docs/guides/evaluating-forecasts.md",
     forecaster: "docs/concepts/forecasting.md",
     frameworks: "docs/guides/writing-a-framework.md",

@@ -59,7 +59,7 @@ fn a_node_takes_back_what_it_lent_without_its_allocator() {
     let local = format!("--local={}", cluster.workspace.state().join("agent").display());
     let done = cluster.headroom(&["lending", "off", &local]);
     assert_eq!(done.code, 0, "{done:?}");
-    assert!(done.out.contains("within a second"), "{done:?}");
+    assert!(done.out.contains("no lent task runs"), "{done:?}");
     wait_until("the lent task has ended", || {
         cluster.workspace.cgroups.pids_by_container().len() == 1
     });

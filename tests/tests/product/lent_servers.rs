@@ -4,14 +4,18 @@ mod bad_nodes;
 mod checkpoints;
 mod credentials;
 mod defaults;
+mod disk_floor;
 mod files;
 mod guard;
 mod homes;
 mod images;
+mod lending_hours;
 mod mounts;
 mod operators;
 mod options;
+mod owner_commands;
 mod pipelines;
+mod ports;
 mod published;
 mod python_client;
 mod queue;
@@ -20,6 +24,7 @@ mod serial;
 mod several_nodes;
 mod sharing;
 mod store;
+mod strict;
 mod sweeps;
 mod uploads;
 mod user_limits;
@@ -32,4 +37,14 @@ fn with_one_node(preparation: &str, settings: &str) -> Option<ReferenceCluster> 
     cluster.nodes[0].shell("root").out(preparation);
     cluster.join(0, settings);
     Some(cluster)
+}
+
+/// A preparation after which commands find the node's agent where a package has it.
+const AS_INSTALLED: &str = "mount -t tmpfs none /var/lib; mkdir /var/lib/headroom; ln -s /srv/state /var/lib/headroom/agent";
+
+/// Stops the agent of a cluster with one node, as `systemctl stop` does.
+fn stop_agent(cluster: &ReferenceCluster) {
+    let root = cluster.nodes[0].shell("root");
+    root.out(&format!("kill {}", cluster.daemon_pids()[0]));
+    root.until("flock -n state/lock true");
 }

@@ -77,7 +77,7 @@ fn a_task_has_no_more_rights_than_its_launcher() {
     let done = nested(&["--role", "eng", "--", "cat", "/proc/self/status"]);
     assert!(done.out.contains("NoNewPrivs:\t1") && done.out.contains("Seccomp:\t2"), "{done:?}");
     let listed = machine.sparks_task_calls(&["ps"]);
-    assert!(listed.out.contains("running") && !listed.out.contains("victim"), "{listed:?}");
+    assert!(listed.out.contains(" eng ") && !listed.out.contains("victim"), "{listed:?}");
     assert_refused(&machine.sparks_task_calls(&["kill", "victim"]), "than its launcher");
 
     let done = machine.spark_runs(&["-d", "--name", "left", "--", "sleep", "1000"]);
