@@ -51,11 +51,13 @@ if [ "$1" = 0 ] && command -v systemctl > /dev/null; then
     [ ! -d /run/systemd/system ] || systemctl stop %{units} || true
     systemctl --quiet --no-reload disable %{units} || true
 fi
+# Nothing would guard the owners from lent tasks. The switch expires, so a later installation lends again.
+[ "$1" != 0 ] || headroom lending off --local --for 1s > /dev/null 2>&1 || true
 
 %postun
 if [ "$1" = 0 ]; then
     [ ! -d /run/systemd/system ] || systemctl daemon-reload || true
-    [ ! -d /var/lib/headroom ] || echo "headroom: /var/lib/headroom stays, and running tasks are not stopped." >&2
+    [ ! -d /var/lib/headroom ] || echo "headroom: /var/lib/headroom stays, and guaranteed tasks are not stopped." >&2
 fi
 
 %files
