@@ -37,14 +37,15 @@ prepare() {
     mkfs.xfs -q "$SCRATCH"
     mount --mkdir /dev/vg/data /data
     mount --mkdir "$SCRATCH" /scratch
-    chmod 1777 /data /scratch
+    mkdir /data/lent
+    chmod 1777 /data /data/lent /scratch
     useradd --create-home --groups docker alice
     mv /home /data/home
     exportfs -o rw,root_squash,no_subtree_check 127.0.0.1:/data/home
     mount --mkdir -t nfs -o vers=3,nolock 127.0.0.1:/data/home /home
     install new.deb
     # The emulator is too busy to have idle CPUs.
-    printf 'lend_only = true\ncpus = 16\n' > agent.toml
+    printf 'lend_only = true\ncpus = 16\nwritable_paths = ["/scratch", "/data/lent"]\n' > agent.toml
     systemctl start headroom-allocator
 }
 
@@ -62,7 +63,7 @@ doctor_reports_the_running_agent() {
     mount -o remount,discard /data
     says 'lacks  periodic trim' h doctor --state-dir /data/agent
     mount -o remount,nodiscard /data
-    equal "$(h run --revocable -c 0.1 -m 32MiB -- sh -c 'nice > /home/alice/nice'; cat /data/home/alice/nice)" 19
+    equal "$(cd /tmp; h run --here --revocable -c 0.1 -m 32MiB -- sh -c 'nice > /home/alice/nice'; cat /data/home/alice/nice)" 19
 }
 
 swap_is_bounded_and_counted() {
@@ -83,7 +84,7 @@ disk_limits_hold_below_the_operators() {
     ceiling() { systemctl set-property --runtime headroom_revocable.slice "IOWriteBandwidthMax=$DATA $1"; }
     ceiling 5M
     service db sh -c "$(committing /data/log)"
-    lend direct -m 32MiB -- sh -c 'while dd if=/dev/zero of=/data/big bs=64k count=500 oflag=direct; do :; done'
+    lend direct -m 32MiB -- sh -c 'while dd if=/dev/zero of=/data/lent/big bs=64k count=500 oflag=direct; do :; done'
     eventually limited 5000000
     eventually says "on disk ${DATA#/dev/}" h lending
     ceiling 6M
@@ -243,6 +244,114 @@ a_disk_can_vanish() {
     eventually says 'ok     disk limits' h doctor
 }
 
+# The checks of what a job shares with its owner.
+STRICT='isolation = "strict"'
+isolated() { h run -c 0.1 -m 128MiB "$@"; }
+# A Python program that takes all it can get of something, and reports how much that was.
+hoarding() { printf 'import os, socket, time\nheld = []\ntry:\n while True: held.append(%s)\nexcept OSError: print("got", len(held), flush=True)\ntime.sleep(900)' "$1"; }
+
+ports_stay_the_owners() {
+    serve() { service "$1" -p Restart=always -p StartLimitIntervalSec=0 busybox httpd -f -p "$2" -h /etc; }
+    answers() { says server busybox wget -qO- "http://127.0.0.1:$1/hostname"; }
+    configure "$STRICT"
+    says 'ok     port guard' headroom doctor
+    serve web 8080
+    eventually answers 8080
+    lend retrying -m 32MiB -- sh -c 'until busybox httpd -f -p 8080; do sleep 0.1; done'
+    eventually says 'already in use' h logs retrying
+    for _ in 1 2 3 4 5; do
+        systemctl stop owner-web
+        sleep 2
+        serve web 8080
+        eventually answers 8080
+    done
+
+    step '  an owner gets a port that a job has'
+    lend first -m 32MiB -- busybox httpd -f -p 8081
+    eventually says :8081 busybox netstat -ltn
+    serve late 8081
+    eventually answers 8081
+    eventually says 'owner needs port 8081' h why first
+
+    step '  a job that leaks sockets leaves ephemeral ports'
+    lend sockets -m 128MiB -- bash -c 'ulimit -n hard; exec python3 -c "$0"' \
+        "$(hoarding 'socket.socket(type=socket.SOCK_DGRAM)); held[-1].bind(("", 0)')"
+    TIMEOUT_S=300 eventually says 'got 14116' h logs sockets
+    python3 -c 'import socket; socket.socket(type=socket.SOCK_DGRAM).connect(("127.0.0.1", 53))'
+}
+
+huge_pages_terminals_and_the_crash_handler_stay_the_owners() {
+    local map='import mmap; mmap.mmap(-1, 20 << 20, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | 0x40000)'
+    sysctl -q vm.nr_hugepages=10
+    says 'not permitted' isolated -- python3 -c "$map"
+    python3 -c "$map"
+
+    lend terminals -m 64MiB -- python3 -c "$(hoarding 'os.openpty()')"
+    eventually says 'got 25[56]' h logs terminals
+    python3 -c 'import os; os.openpty()'
+
+    sysctl -q kernel.core_pattern='|/usr/bin/touch /run/crashed'
+    not isolated -- sh -c 'kill -ABRT $$'
+    sleep 3
+    [[ ! -e /run/crashed ]]
+
+    step '  settings give them to jobs'
+    configure 'lent_huge_pages = true' 'lent_core_dumps = true'
+    isolated -- python3 -c "$map"
+    not isolated -- sh -c 'kill -ABRT $$'
+    eventually test -e /run/crashed
+    sysctl -q vm.nr_hugepages=0 kernel.core_pattern=core
+}
+
+processes_and_disk_space_stay_the_owners() {
+    configure 'lent_pids_limit = 50'
+    lend forks -m 64MiB -- python3 -c "$(hoarding 'os.fork() or time.sleep(900)')"
+    eventually says 'got 4[0-9]' h logs forks
+    sh -c true
+    h kill --grace 0s forks
+
+    local free_mib
+    free_mib=$(df -m --output=avail /var/lib/headroom | tail -n 1)
+    configure 'lent_disk_floor_mib = 300'
+    fallocate -l $((free_mib - 500))M /var/lib/backup
+    h run -d --revocable --name scratch --array 1-8%1 -c 0.1 -m 32MiB -- fallocate -l 90M file
+    h wait scratch
+    fallocate -l 250M /var/lib/more
+    rm /var/lib/backup /var/lib/more
+}
+
+a_strict_node_shows_only_system_files() {
+    says 'lacks  strict mode' headroom doctor
+    service socket python3 -c 'import os, socket, time; os.umask(0); it = socket.socket(socket.AF_UNIX); it.bind("/data/db.sock"); it.listen(); time.sleep(900)'
+    eventually says 'tasks can reach*/data/db.sock' headroom doctor
+    echo secret | tee /etc/shop.conf /data/.env > /dev/null
+    isolated -- cat /etc/shop.conf /data/.env
+    lend older -m 32MiB -- sleep 9006
+    eventually pid_of 9006
+
+    step '  a reload closes it'
+    echo "$STRICT" >> /etc/headroom/agent.toml
+    systemctl reload headroom-agent
+    eventually is_gone 9006
+    eventually is_connected
+    not says /data/db.sock headroom doctor
+    equal "$(isolated -- sh -c 'ls -A /data/.env /var/lib/dpkg /etc/shop.conf /dev/kmsg 2> /dev/null | grep -v :; python3 -c "print(1)"')" 1
+}
+
+the_owner_pauses_and_purges() {
+    lend paused -m 32MiB -- sleep 9007
+    eventually pid_of 9007
+    systemctl stop headroom-allocator
+    says 'paused *lent*alice*sleep 9007' headroom ps --local
+    says 'only root' h ps --local
+    headroom lending pause --for 1h
+    has "$LENT/cgroup.freeze" 1
+    dpkg --purge headroom
+    is_gone 9007
+    equal "$(find "$CGROUPS" -maxdepth 1 -name 'headroom*'; systemctl list-units --plain --no-legend --state=active 'headroom*')" ''
+    equal "$(ls -d /var/lib/headroom /var/tmp/.headroom* 2> /dev/null)" ''
+}
+
 reset() {
     systemctl thaw 'owner-*' 2> /dev/null || true
     systemctl stop 'owner-*'
@@ -250,7 +359,7 @@ reset() {
         h kill --grace 0s "$name" > /dev/null || true
     done
     systemctl stop headroom-agent
-    rm -f /var/lib/headroom/agent/guard.json /data/hot /data/big /scratch/big
+    rm -f /var/lib/headroom/agent/guard.json /data/hot /data/lent/big /scratch/big
     configure
 }
 
@@ -260,7 +369,9 @@ prepare
 result=passed
 for check in doctor_reports_the_running_agent swap_is_bounded_and_counted disk_limits_hold_below_the_operators \
     hot_cache_is_not_lent each_numa_node_is_judged enough_tasks_are_killed_at_once cgroups_of_exited_tasks_are_freed \
-    slots_for_asynchronous_io_come_back cpus_stay_within_their_bounds containers_are_bounded_too a_disk_can_vanish; do
+    slots_for_asynchronous_io_come_back cpus_stay_within_their_bounds containers_are_bounded_too ports_stay_the_owners \
+    huge_pages_terminals_and_the_crash_handler_stay_the_owners processes_and_disk_space_stay_the_owners \
+    a_strict_node_shows_only_system_files a_disk_can_vanish the_owner_pauses_and_purges; do
     step "${check//_/ }"
     (reset; "$check") &
     wait $! || { echo "FAILED: $check"; result=failed; }
