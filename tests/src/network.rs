@@ -96,10 +96,15 @@ impl Network {
     /// `work` does.
     pub fn there<T: Send>(&self, host: usize, work: impl FnOnce() -> T + Send) -> T {
         let on_host = || {
-            setns(&self.hosts[host], CloneFlags::CLONE_NEWNET).expect("the host's network");
+            self.enter(host);
             work()
         };
         thread::scope(|scope| scope.spawn(on_host).join()).expect("work on a host")
+    }
+
+    /// Moves the calling thread to a host.
+    pub(crate) fn enter(&self, host: usize) {
+        setns(&self.hosts[host], CloneFlags::CLONE_NEWNET).expect("the host's network");
     }
 
     /// The address of the test's own host, as the others reach it.

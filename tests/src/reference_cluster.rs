@@ -174,6 +174,11 @@ impl ReferenceCluster {
         self.network.there(1, function)
     }
 
+    /// Moves the calling thread into the network namespace of `login`.
+    pub fn enter_login_network(&self) {
+        self.network.enter(1);
+    }
+
     /// The processes of the allocator and the agents.
     #[must_use]
     pub fn daemon_pids(&self) -> Vec<i32> {

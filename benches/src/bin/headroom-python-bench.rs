@@ -1,6 +1,6 @@
 //! Measures one part of `cargo xtask bench python` on the reference cluster, and prints each round's values as JSON.
 
-use headroom_tests::{Docker, ImageRegistries, ReferenceCluster, Shell};
+use headroom_tests::{Docker, ImageRegistries, ReferenceCluster, Shell, Workspace};
 use std::{env, fs, path::Path, process::Command, thread::sleep, time::Duration};
 
 fn main() {
@@ -8,33 +8,38 @@ fn main() {
     let [part, rounds] = &arguments[..] else { panic!("run `cargo xtask bench python`") };
     let rounds = rounds.parse().expect("a number of rounds");
     let (mut cluster, _registries) = ImageRegistries::with_python();
-    // All machines share one disk, on which a node takes allocator, registry and Docker for owners.
-    let has_own_disks = part == "pull";
-    if has_own_disks {
-        (0..2).for_each(|node| cluster.destroy(node));
-        cluster.nodes[0].shell("root").out(&own_disk(Path::new("state")));
-        cluster.join(0, "");
-    }
     let values = match &**part {
         "map" => map(&cluster, rounds),
-        _ => cluster.on_login_network(|| {
-            // An empty name gives Docker its default bridge, in this namespace.
-            let flags = ["--bridge=", "--storage-driver=overlay2", "--insecure-registry=0.0.0.0/0"];
-            let mut docker = Docker::start(&flags).expect("Docker");
-            if has_own_disks {
-                docker.stop();
-                let line = own_disk(&docker.socket().with_file_name("data"));
-                assert!(Command::new("sh").args(["-ec", &line]).status().expect("sh").success());
-                docker.start_again();
-            }
-            if part == "start" {
-                start(&cluster, &docker, rounds)
-            } else {
-                pull(&cluster, &docker, rounds)
-            }
-        }),
+        "start" => start(&cluster, &docker(&cluster), rounds),
+        "pull" => pull(&mut cluster, Disks::Own, rounds),
+        _ => pull(&mut cluster, Disks::Shared, rounds),
     };
     println!("{}", serde_json::json!(values));
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Disks {
+    /// The node and Docker each have a loop device.
+    Own,
+    /// They share the machine's disk with [`LOGGER`].
+    Shared,
+}
+
+/// An owner that appends 100 lines a second to a log, and syncs it after each 100.
+const LOGGER: &str = r#"exec python3 -c '
+import itertools, os, time
+log = open("/var/tmp/service.log", "a", buffering=1)
+for line in itertools.count():
+    log.write(f"{time.time()} request {line} has been answered\n")
+    if line % 100 == 0:
+        os.fsync(log)
+    time.sleep(0.01)'"#;
+
+fn docker(cluster: &ReferenceCluster) -> Docker {
+    cluster.enter_login_network();
+    // An empty name gives Docker its default bridge, in this namespace.
+    let flags = ["--bridge=", "--storage-driver=overlay2", "--insecure-registry=0.0.0.0/0"];
+    Docker::start(&flags).expect("Docker")
 }
 
 fn own_disk(dir: &Path) -> String {
@@ -67,14 +72,26 @@ fn start(cluster: &ReferenceCluster, docker: &Docker, rounds: usize) -> Rounds {
         );
         vec![ours, docker_seconds(docker, &image)]
     };
-    // The first round pulls the image.
+    for node in ["node1", "node2"] {
+        let line =
+            format!("headroom run --constraint @hostname={node} --image http://{image} true");
+        cluster.laptop.shell("ann").out(&line);
+    }
+    // In the first round, Docker pulls the image.
     (0..=rounds).map(round).collect::<Rounds>().split_off(1)
 }
 
-fn pull(cluster: &ReferenceCluster, docker: &Docker, rounds: usize) -> Rounds {
-    let ann = cluster.laptop.shell("ann");
+fn pull(cluster: &mut ReferenceCluster, disks: Disks, rounds: usize) -> Rounds {
+    let mut docker = docker(cluster);
+    cluster.destroy(1);
+    if disks == Disks::Own {
+        docker.stop();
+        let line = own_disk(&docker.socket().with_file_name("data"));
+        assert!(Command::new("sh").args(["-ec", &line]).status().expect("sh").success());
+        docker.start_again();
+    }
     // Real files, in as many layers as make 500 MB to download.
-    ann.out(
+    cluster.laptop.shell("ann").out(
         "umoci unpack --rootless --image oci:python bundle; umoci tag --image oci:python large
          until (($(du -sb oci | cut -f1) > 500000000)); do
              tar -cf layer.tar -C bundle --transform s,^rootfs,copy-$((++copies)), rootfs
@@ -82,18 +99,25 @@ fn pull(cluster: &ReferenceCluster, docker: &Docker, rounds: usize) -> Rounds {
          done; push large",
     );
     let image = format!("{}:5000/library/large", cluster.allocator.address);
-    let settle = || cluster.operator().out("sync; sleep 10");
-    let round = |round| {
-        // Each token has a cache of its own.
-        let token = cluster
-            .operator()
-            .out(&format!("headroom token create round{round} --role '*' --user ann"));
-        ann.out(&format!("echo '{token}' > token; headroom ca > ca"));
-        let line = format!(
-            "HEADROOM_ADDRESS={} HEADROOM_CREDENTIAL=token HEADROOM_CA=ca headroom run --image http://{image} true",
-            cluster.address()
-        );
-        settle();
+    let workspace = Workspace::new();
+    let service = workspace.cgroups.create_service("logger").expect("a cgroup");
+    let _logger = (disks == Disks::Shared)
+        .then(|| cluster.nodes[0].shell("root").spawn(&service.wrap(LOGGER)));
+    let settle = |cluster: &ReferenceCluster| cluster.operator().out("sync; sleep 10");
+    let line = format!("headroom run --image http://{image} true");
+    let round = |_| {
+        // A new node has no cache, and has not taken Docker's last pull for a busy owner.
+        cluster.nodes[0]
+            .shell("root")
+            .out("! mountpoint -q state || umount -l state; rm -f state.disk");
+        cluster.destroy(0);
+        if disks == Disks::Own {
+            cluster.nodes[0].shell("root").out(&own_disk(Path::new("state")));
+        }
+        cluster.operator().out("sync");
+        cluster.join(0, "");
+        settle(cluster);
+        let ann = cluster.laptop.shell("ann");
         let mut peak_mib = 0.0_f64;
         let ours = std::thread::scope(|scope| {
             let running = scope.spawn(|| seconds(ann, &line));
@@ -108,12 +132,16 @@ fn pull(cluster: &ReferenceCluster, docker: &Docker, rounds: usize) -> Rounds {
             running.join().expect("the task")
         });
         assert!(peak_mib > 0.0, "no node has pulled the image");
-        settle();
-        let theirs = docker_seconds(docker, &image);
+        settle(cluster);
+        let theirs = docker_seconds(&docker, &image);
         let _ = docker.run(&["rmi", &image]);
         vec![ours, theirs, peak_mib]
     };
-    (0..rounds).map(round).collect()
+    let rounds = (0..rounds).map(round).collect();
+    if disks == Disks::Shared {
+        cluster.nodes[0].shell("root").out("find /var/tmp/service.log -mmin -0.1 | grep .");
+    }
+    rounds
 }
 
 /// The peak of the resident memory of this agent's puller.

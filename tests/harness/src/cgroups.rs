@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -113,8 +113,47 @@ impl OwnCgroups {
         dirs(&[format!("{}/supervisors", self.parent)]).iter().flat_map(|dir| pids(dir)).collect()
     }
 
+    /// Creates a cgroup beside the parent, as systemd does for a service.
+    ///
+    /// # Errors
+    /// It cannot be created in one of the hierarchies.
+    pub fn create_service(&self, name: &str) -> io::Result<ServiceGroup> {
+        let mut group = ServiceGroup { dirs: Vec::new() };
+        for mount in mount_points() {
+            // systemd leaves cpusets of cgroup v1 alone: a new one has no CPUs.
+            if !mount.join("cpuset.cpu_exclusive").exists() {
+                let dir = mount.join(format!("{}-{name}.service", self.parent));
+                fs::create_dir(&dir)?;
+                group.dirs.push(dir);
+            }
+        }
+        Ok(group)
+    }
+
     pub(crate) fn remove_all(&self) {
         remove(&self.parent_dirs());
+    }
+}
+
+/// The cgroup of an owner's service. Dropping it kills its processes, and removes it.
+#[derive(Debug)]
+pub struct ServiceGroup {
+    /// One in each hierarchy.
+    pub dirs: Vec<PathBuf>,
+}
+
+impl ServiceGroup {
+    /// A shell line that runs `line` in the cgroup.
+    #[must_use]
+    pub fn wrap(&self, line: &str) -> String {
+        let enter = |dir: &PathBuf| format!("echo $$ > {}/cgroup.procs || exit; ", dir.display());
+        self.dirs.iter().map(enter).collect::<String>() + line
+    }
+}
+
+impl Drop for ServiceGroup {
+    fn drop(&mut self) {
+        remove(&self.dirs);
     }
 }
 

@@ -23,9 +23,12 @@ const HIDDEN: [&str; 6] = [
 ];
 const NONE: Option<&str> = None;
 
+thread_local!(static HAS_LEFT: Cell<bool> = const { Cell::new(false) });
+
 /// Enters a network that has only a loopback device.
 pub fn own_network() {
     unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");
+    HAS_LEFT.set(true);
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
     // SAFETY: zeros are a valid `ifreq`.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -39,8 +42,7 @@ pub fn own_network() {
 
 /// The same for a test that a plain `cargo test` has started in the machine's network. Further calls do nothing.
 pub fn leave_host_network() {
-    thread_local!(static HAS_LEFT: Cell<bool> = const { Cell::new(false) });
-    if std::env::var_os(OWN_NETWORK).is_none() && !HAS_LEFT.replace(true) {
+    if std::env::var_os(OWN_NETWORK).is_none() && !HAS_LEFT.get() {
         own_network();
     }
 }

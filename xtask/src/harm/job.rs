@@ -104,7 +104,7 @@ impl Running<'_> {
     pub(super) fn groups(&self) -> Vec<PathBuf> {
         match &self.process {
             Some(Process::Lent(node, _)) => node.lent_groups(),
-            Some(Process::Service(service)) => service.groups.clone(),
+            Some(Process::Service(service)) => service.group.dirs.clone(),
             None => Vec::new(),
         }
     }

@@ -53,7 +53,7 @@ impl Owner {
         Ok(Self {
             name: server.name,
             target,
-            groups: service.groups.clone(),
+            groups: service.group.dirs.clone(),
             _service: Some(service),
         })
     }

@@ -2,7 +2,7 @@
 
 use crate::demo::terminate;
 use anyhow::{Context as _, bail};
-use headroom_harness::{cgroups, workspace::Workspace};
+use headroom_harness::{cgroups::ServiceGroup, workspace::Workspace};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -26,39 +26,27 @@ const LOWEST_WEIGHTS: [(&str, &str); 5] = [
 /// Dropping it kills its processes and removes its cgroup.
 pub(super) struct Service {
     child: Child,
-    /// Its cgroup in each hierarchy.
-    pub(super) groups: Vec<PathBuf>,
+    pub(super) group: ServiceGroup,
     log: PathBuf,
 }
 
 impl Service {
     /// Runs a shell line in the workspace's directory.
     pub(super) fn start(workspace: &Workspace, name: &str, line: &str) -> anyhow::Result<Self> {
-        let unit = format!("{}-{name}.service", workspace.cgroups.parent());
-        let mut groups = Vec::new();
-        for mount in cgroups::mount_points() {
-            // systemd leaves cpusets of cgroup v1 alone: a new one has no CPUs.
-            if !mount.join("cpuset.cpu_exclusive").exists() {
-                let group = mount.join(&unit);
-                fs::create_dir(&group)
-                    .with_context(|| format!("cannot create {}", group.display()))?;
-                groups.push(group);
-            }
-        }
-        let enter =
-            groups.iter().map(|dir| format!("echo $$ > {}/cgroup.procs || exit; ", dir.display()));
+        let group = workspace.cgroups.create_service(name);
+        let group = group.with_context(|| format!("cannot create a cgroup for {name}"))?;
         let log = workspace.path().join(name).with_extension("log");
         let mut command = Command::new("sh");
-        command.args(["-c", &(enter.collect::<String>() + line)]).current_dir(workspace.path());
+        command.args(["-c", &group.wrap(line)]).current_dir(workspace.path());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?);
         // Ctrl-C is for the benchmark, which stops everything in order.
-        Ok(Self { child: command.process_group(0).spawn()?, groups, log })
+        Ok(Self { child: command.process_group(0).spawn()?, group, log })
     }
 
     /// Gives it the lowest CPU weight, and the lowest I/O weight where the kernel has one.
     pub(super) fn set_lowest_weights(&self) -> anyhow::Result<()> {
         let set = |(name, value): &(&str, &str)| {
-            let mut files = self.groups.iter().map(|group| group.join(name));
+            let mut files = self.group.dirs.iter().map(|dir| dir.join(name));
             files.any(|file| file.exists() && fs::write(file, value).is_ok())
         };
         if !LOWEST_WEIGHTS.each_ref().map(set)[..2].contains(&true) {
@@ -99,6 +87,5 @@ impl Service {
 impl Drop for Service {
     fn drop(&mut self) {
         terminate(&mut self.child);
-        cgroups::remove(&self.groups);
     }
 }

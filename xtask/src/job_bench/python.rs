@@ -12,9 +12,9 @@ use std::{
 const DRIVER: &str = "headroom-python-bench";
 /// Each with its peer and its rounds.
 const PARTS: [(&str, &str, usize); 4] = [
-    ("start", "Docker", 41),
+    ("start", "Docker", 200),
     ("pull", "Docker", 3),
-    ("guarded-pull", "Docker", 1),
+    ("guarded-pull", "Docker", 3),
     ("map", "ProcessPoolExecutor", 3),
 ];
 
@@ -51,10 +51,18 @@ pub(crate) fn run(
         let [ours, theirs, mib] =
             [0, 1, 2].map(|at| Vec::from_iter(rounds.iter().filter_map(|it| it.get(at).copied())));
         rows.push(row(format!("{part}, Headroom / {peer}"), ratios(&ours, &theirs)));
+        rows.extend(p99(&ours).map(|it| row(format!("{part}, Headroom's p99, s"), vec![it])));
         rows.push(row(format!("{part}, Headroom, s"), ours));
         rows.push(row(format!("{part}, {peer}, s"), theirs));
         rows.extend((!mib.is_empty()).then(|| row(format!("{part}, peak memory, MiB"), mib)));
     }
     print(rows, as_json);
     Ok(())
+}
+
+/// By the nearest rank. `None`: there are too few values.
+fn p99(values: &[f64]) -> Option<f64> {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    (sorted.len() >= 100).then(|| sorted[sorted.len() - 1 - sorted.len() / 100])
 }
