@@ -24,10 +24,7 @@ use claims::{Claims, SavedClaim};
 use headroom_allocator_core::time::Time;
 use limit::{Limit, START};
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 /// Maximum number of latencies that one disk follows. The one that was idle longest makes way.
 const MAX_LATENCIES: usize = 512;
@@ -247,9 +244,11 @@ impl DiskGuard {
         }
         self.pause(now, &verdict, is_quiet);
         let busy = window.waits.iter().filter(|waits| waits.is_busy(seconds));
-        let users: BTreeSet<_> = busy.map(|waits| &*waits.owner).chain(verdict.harmed).collect();
-        users.into_iter().for_each(|owner| self.claims.renew(now, owner, seconds));
+        self.claims.observe(now, seconds, busy.map(|waits| &*waits.owner), verdict.harmed);
         self.claims.expire(now, exists);
+        if self.owners().next().is_none() {
+            self.limit.restart();
+        }
         let is_limited = window.has_lent_tasks && self.owners().next().is_some();
         self.limited_since = is_limited.then(|| self.limited_since.unwrap_or(now));
         self.decision = Decision {

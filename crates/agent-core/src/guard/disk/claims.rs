@@ -5,7 +5,10 @@
 
 use headroom_allocator_core::time::Time;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A claim lasts for this many seconds, times the square of the busy seconds: 4 minutes after 5 s.
 const LIFETIME_FACTOR: f64 = 10.0;
@@ -33,7 +36,11 @@ pub(super) struct SavedClaim {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Claims(BTreeMap<String, Claim>);
+pub(super) struct Claims {
+    by_owner: BTreeMap<String, Claim>,
+    /// Those who were busy in the last window.
+    busy: BTreeSet<String>,
+}
 
 impl Claims {
     pub(super) fn restore(now: Time, saved: &[SavedClaim]) -> Self {
@@ -41,11 +48,11 @@ impl Claims {
             let until = now + MAX_LIFETIME.min(Duration::from_secs(saved.left_s.into()));
             (saved.owner.clone(), Claim { busy_s: saved.busy_s, until, present: now })
         });
-        Self(claims.collect())
+        Self { by_owner: claims.collect(), busy: BTreeSet::new() }
     }
 
     pub(super) fn save(&self, now: Time) -> Vec<SavedClaim> {
-        let saved = self.0.iter().map(|(owner, claim)| SavedClaim {
+        let saved = self.by_owner.iter().map(|(owner, claim)| SavedClaim {
             owner: owner.clone(),
             busy_s: claim.busy_s,
             left_s: claim.until.since(now).as_secs() as u32,
@@ -53,19 +60,42 @@ impl Claims {
         saved.collect()
     }
 
+    /// Takes a window of this length. An owner's first busy one earns nothing: the start of a program from a cold cache
+    /// would count as seconds of work, and a few such bursts would limit lent work for hours.
+    pub(super) fn observe<'a>(
+        &mut self,
+        now: Time,
+        seconds: f64,
+        busy: impl Iterator<Item = &'a str>,
+        harmed: Option<&str>,
+    ) {
+        let busy: BTreeSet<_> = busy.map(str::to_owned).collect();
+        for owner in busy.iter().filter(|owner| harmed != Some(owner.as_str())) {
+            if self.busy.contains(owner) {
+                self.renew(now, owner, seconds);
+            } else if self.by_owner.contains_key(owner) {
+                self.renew(now, owner, 0.0);
+            }
+        }
+        if let Some(owner) = harmed {
+            self.renew(now, owner, seconds);
+        }
+        self.busy = busy;
+    }
+
     /// The owner was busy, or harmed, for so many seconds.
-    pub(super) fn renew(&mut self, now: Time, owner: &str, seconds: f64) {
-        if self.0.len() >= MAX_CLAIMS && !self.0.contains_key(owner) {
+    fn renew(&mut self, now: Time, owner: &str, seconds: f64) {
+        if self.by_owner.len() >= MAX_CLAIMS && !self.by_owner.contains_key(owner) {
             return;
         }
-        let busy_s = self.0.get(owner).map_or(0.0, |claim| claim.busy_s) + seconds;
+        let busy_s = self.by_owner.get(owner).map_or(0.0, |claim| claim.busy_s) + seconds;
         let lifetime_s = (LIFETIME_FACTOR * busy_s * busy_s).min(MAX_LIFETIME.as_secs_f64());
         let until = now + Duration::from_secs_f64(lifetime_s).max(MIN_LIFETIME);
-        self.0.insert(owner.to_owned(), Claim { busy_s, until, present: now });
+        self.by_owner.insert(owner.to_owned(), Claim { busy_s, until, present: now });
     }
 
     pub(super) fn expire(&mut self, now: Time, exists: impl Fn(&str) -> bool) {
-        self.0.retain(|owner, claim| {
+        self.by_owner.retain(|owner, claim| {
             if exists(owner) {
                 claim.present = now;
             }
@@ -74,13 +104,22 @@ impl Claims {
     }
 
     pub(super) fn owners(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.by_owner.keys().map(String::as_str)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn single_bursts_earn_no_claim() {
+        let mut claims = Claims::default();
+        for busy in [&["cron", "db"][..], &["db"], &["cron"], &[], &["cron"]] {
+            claims.observe(Time::ZERO, 5.0, busy.iter().copied(), None);
+        }
+        assert_eq!(claims.owners().collect::<Vec<_>>(), ["db"]);
+    }
 
     #[test]
     fn a_claim_lasts_by_its_owners_work_and_over_a_restart() {

@@ -218,6 +218,13 @@ impl Limit {
         without_stalls.for_each(|it| it.calm_s = f64::MAX);
     }
 
+    /// No owner uses the disk any more. Those that wait now and then can lower the limit, but never raise it.
+    pub(super) fn restart(&mut self) {
+        for (it, start) in self.dimensions.iter_mut().zip(START.parts()) {
+            it.limit = it.limit.max(start);
+        }
+    }
+
     /// The owner is slow without lent work too, so the limit may grow quickly again.
     pub(super) fn acquit(&mut self) {
         self.cause = None;
