@@ -255,7 +255,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let saves = meter.clone();
     let stop = {
-        let (tasks, layout) = (tasks.clone(), config.layout());
+        let tasks = tasks.clone();
+        let layout = config.layout();
         let lent_time = Duration::from_secs(config.lent_shutdown_s);
         async move {
             stop.await;

@@ -253,7 +253,8 @@ impl Watcher {
     /// Finds the ports that the kernel chose for owners, or that were bound before the agent started.
     fn scan(&mut self) -> io::Result<()> {
         let sockets = bound_sockets(Listing::Servers)?;
-        let (lent, supervisors) = (cgroups_by_id(&self.lent), cgroups_by_id(&self.supervisors));
+        let lent = cgroups_by_id(&self.lent);
+        let supervisors = cgroups_by_id(&self.supervisors);
         let before = std::mem::take(&mut self.seen);
         for socket in sockets {
             let id = socket.cgroup.unwrap_or_default();

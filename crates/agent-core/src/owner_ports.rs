@@ -147,7 +147,9 @@ mod tests {
     #[test]
     fn a_service_keeps_its_port_across_restarts_and_a_passing_one_expires() {
         let new = |saved| OwnerPorts::new(day(0), [5_432].into_iter(), 32_768..=60_999, saved);
-        let (redis, grpc, passing) = (Port::Tcp(6_379), Port::Tcp(50_051), Port::Tcp(40_000));
+        let redis = Port::Tcp(6_379);
+        let grpc = Port::Tcp(50_051);
+        let passing = Port::Tcp(40_000);
         let mut ports = new(&[]);
         for port in [redis, grpc, passing, Port::Tcp(5_432)] {
             assert!(ports.note_use(day(0), port));

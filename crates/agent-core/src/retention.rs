@@ -85,6 +85,7 @@ mod tests {
             scratch: Duration::from_mins(minutes),
             results: Duration::MAX,
             is_below_floor: false,
+            lends_only: false,
         };
         for (case, kept_sandboxes, before_min, now_min, pause_min) in [
             ("few", 500, 9_000, 9_000, 1),
@@ -116,6 +117,7 @@ mod tests {
             scratch: Duration::from_secs(60),
             results: Duration::from_secs(900),
             is_below_floor: false,
+            lends_only: false,
         };
         for (age_s, later_attempts, expected) in [
             (60, 2, [Nothing, Nothing, Nothing]),

@@ -36,7 +36,8 @@ pub(super) fn range() -> RangeInclusive<u16> {
 
 /// Replaces the ports that the agent with the files in `meta` has reserved before.
 pub(crate) fn reserve(meta: &Path, listed: &[RangeInclusive<u16>]) -> Result<(), ReserveError> {
-    let (all, file) = (range(), meta.join(FILE));
+    let all = range();
+    let file = meta.join(FILE);
     let clamped = listed.iter().map(|it| (*it.start().max(all.start()), *it.end().min(all.end())));
     let wanted = ports_of(clamped);
     if wanted.is_empty() && !file.exists() {

@@ -71,7 +71,8 @@ pub(crate) struct Floors {
 impl Floors {
     pub(crate) fn new(config: &Config) -> Self {
         let writable_paths = Arc::new(OnceLock::new());
-        let (found, all) = (Arc::clone(&writable_paths), config.writable_paths.clone());
+        let found = Arc::clone(&writable_paths);
+        let all = config.writable_paths.clone();
         if !all.is_empty() {
             // Even the question whether a file system is remote can hang.
             let find = move || found.set(all.into_iter().filter(|it| !is_remote(it)).collect());

@@ -11,7 +11,8 @@ fn short_tasks_and_their_leftovers_stay_above_the_floor() {
     let Some(cluster) = with_one_node(DISK, &format!("lent_disk_floor_mib = {FLOOR_MIB}")) else {
         return;
     };
-    let (ann, root) = (cluster.laptop.shell("ann"), cluster.nodes[0].shell("root"));
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
     let sampler = root.spawn(
         "python3 -c 'import os, time\nfree = []\nwhile not os.path.exists(\"stop\"):\n it = os.statvfs(\"state\"); free.append(it.f_bavail * it.f_frsize >> 20); time.sleep(0.002)\nprint(min(free))'",
     );

@@ -31,7 +31,8 @@ fn open_to(user: Shell<'_>, ports: &str) -> String {
 #[test]
 fn the_owners_redis_restarts_beside_a_job_that_retries_its_port() {
     let Some(cluster) = with_one_node("", "") else { return };
-    let (ann, root) = (cluster.laptop.shell("ann"), cluster.nodes[0].shell("root"));
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
     let start = |port| {
         format!(
             "redis-server --port {port} --save '' --daemonize yes --pidfile /srv/pid > /dev/null"
@@ -83,7 +84,8 @@ fn used_and_listed_ports_stay_closed_and_jobs_get_others() {
     // Without tasks the agent removes its cgroups, so the kernel forgets as much as in a reboot.
     stop_agent(&cluster);
     cluster.join(0, settings);
-    let (ann, root) = (cluster.laptop.shell("ann"), cluster.nodes[0].shell("root"));
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
     assert_eq!(open_to(ann, "8080 u8080 u8053 8053 5432 u5432 5050 8081"), "u8080 8053 8081");
     ann.fails("headroom run python3 -m http.server 8080", "request some with --ports");
     assert_eq!(ann.out("headroom run --ports 3 --upload try.py sh -c 'python3 try.py $PORT0 $PORT1 $PORT2' | xargs"), "29997 29998 29999");
