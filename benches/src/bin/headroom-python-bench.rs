@@ -25,15 +25,9 @@ enum Disks {
     Shared,
 }
 
-/// An owner that appends 100 lines a second to a log, and syncs it after each 100.
-const LOGGER: &str = r#"exec python3 -c '
-import itertools, os, time
-log = open("/var/tmp/service.log", "a", buffering=1)
-for line in itertools.count():
-    log.write(f"{time.time()} request {line} has been answered\n")
-    if line % 100 == 0:
-        os.fsync(log)
-    time.sleep(0.01)'"#;
+/// An owner that appends about 100 lines a second to a log.
+const LOGGER: &str =
+    "while sleep 0.01; do echo a request was answered; done >> /var/tmp/service.log";
 
 fn docker(cluster: &ReferenceCluster) -> Docker {
     cluster.enter_login_network();
@@ -90,6 +84,8 @@ fn pull(cluster: &mut ReferenceCluster, disks: Disks, rounds: usize) -> Rounds {
         assert!(Command::new("sh").args(["-ec", &line]).status().expect("sh").success());
         docker.start_again();
     }
+    // The registry is on another machine, so its reads must not make it an owner of the node's disk.
+    cluster.operator().out("mount -t tmpfs registry images");
     // Real files, in as many layers as make 500 MB to download.
     cluster.laptop.shell("ann").out(
         "umoci unpack --rootless --image oci:python bundle; umoci tag --image oci:python large
@@ -114,9 +110,9 @@ fn pull(cluster: &mut ReferenceCluster, disks: Disks, rounds: usize) -> Rounds {
         if disks == Disks::Own {
             cluster.nodes[0].shell("root").out(&own_disk(Path::new("state")));
         }
-        cluster.operator().out("sync");
-        cluster.join(0, "");
         settle(cluster);
+        cluster.join(0, "");
+        sleep(Duration::from_secs(5));
         let ann = cluster.laptop.shell("ann");
         let mut peak_mib = 0.0_f64;
         let ours = std::thread::scope(|scope| {
