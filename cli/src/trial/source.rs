@@ -70,7 +70,13 @@ impl Source<'_> {
         let cluster = match self {
             Self::Allocator(client) => client.cluster_and_owners().await?,
             Self::Node(node) => {
-                let state = node.state().await?;
+                let mut state = node.state().await?;
+                // A task that has just started is in no report yet.
+                let is_unmeasured = state.tasks.iter().all(|task| task.cpu_seconds.is_none());
+                if is_unmeasured && node.tasks()?.iter().any(|task| task.is_lent) {
+                    tokio::time::sleep(self.step().await? * 2).await;
+                    state = node.state().await?;
+                }
                 // Reports have the CPU time of lent tasks only.
                 let lent = state.tasks.iter().filter(|task| task.cpu_seconds.is_some());
                 return Ok((

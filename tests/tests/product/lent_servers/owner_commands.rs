@@ -11,7 +11,7 @@ fn the_owner_sees_and_stops_tasks_without_the_allocator_and_without_the_agent() 
     let Some(mut cluster) = with_one_node(AS_INSTALLED, LOG) else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(&format!(
-        "headroom run --queue -n ticker {TICKS}; headroom run --queue -n other sleep 600"
+        "headroom run --queue -c 0.1 -n ticker {TICKS}; headroom run --queue -c 0.1 -n other sleep 600"
     ));
     ann.out("headroom run true 'one\nINFO forged'; headroom run -n few --array 1-40%1 true; headroom wait few");
     cluster.nodes[0].shell("root").until("headroom ps -q | sort | xargs | grep -x 'other ticker'");

@@ -42,7 +42,7 @@ fn the_owners_redis_restarts_beside_a_job_that_retries_its_port() {
         |port| format!("[ \"$(redis-cli -p {port} config get dir | tail -1)\" = /srv ]");
     let borrow = |port| {
         ann.out(&format!(
-            "headroom run --queue -n p{port} -- sh -c 'until redis-server --port {port} --save \"\"; do sleep 0.01; done'"
+            "headroom run --queue -c 0.1 -n p{port} -- sh -c 'until redis-server --port {port} --save \"\"; do sleep 0.01; done'"
         ))
     };
     root.out(&start(6379));
