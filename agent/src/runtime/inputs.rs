@@ -99,34 +99,32 @@ pub(crate) fn ask_agent(layout: &Layout, request: &str) -> Result<String, StartF
     Err(StartFailure { cause: Some(FailureCause::InputUnavailable), message })
 }
 
-/// Removes files that are old, or too much for a cache of `max_bytes`.
-pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
-    let dir = layout.inputs();
-    let mut cached = files::scan(&dir);
+/// The cached files, the least recently used first.
+fn list(layout: &Layout) -> Vec<StoredObject> {
+    let mut cached = files::scan(&layout.inputs());
     for file in &mut cached {
         file.used = checksum::last_use(layout, &file.id).map_or(file.used, |it| it.max(file.used));
     }
     cached.sort_by_key(|file| file.used);
-    for file in expired(&cached, max_bytes, SystemTime::now()) {
-        let _ = fs::remove_file(file.id.path_in(&dir));
+    cached
+}
+
+/// Removes files that are old, or too much for a cache of `max_bytes`.
+pub(crate) fn trim(layout: &Layout, max_bytes: u64) {
+    for file in expired(&list(layout), max_bytes, SystemTime::now()) {
+        let _ = fs::remove_file(file.id.path_in(&layout.inputs()));
     }
     checksum::remove_orphans(layout);
 }
 
 /// Removes files that no container names, the oldest first, until `shortfall` is made up for. Returns what that has freed.
 pub(crate) fn free(layout: &Layout, shortfall: Space) -> Space {
-    let mut cached = files::scan(&layout.inputs());
+    let mut cached = list(layout);
     if cached.is_empty() {
         return Space::default();
     }
-    let containers = fs::read_dir(layout.containers()).into_iter().flatten().flatten();
-    let specs = containers.filter_map(|dir| {
-        checkpoint::load::<SupervisorSpec>(&dir.path().join(SPEC_FILE)).ok().flatten()
-    });
-    let uris = specs.flat_map(|launch| launch.spec.uris);
-    let in_use: Vec<_> = uris.filter_map(|uri| ObjectId::of_uri(&uri.value)?.ok()).collect();
+    let Some(in_use) = named_by_containers(layout) else { return Space::default() };
     cached.retain(|file| !in_use.contains(&file.id));
-    cached.sort_by_key(|file| file.used);
     let mut freed = Space::default();
     for file in cached {
         if shortfall.minus(freed) != Space::default()
@@ -137,6 +135,17 @@ pub(crate) fn free(layout: &Layout, shortfall: Space) -> Space {
     }
     checksum::remove_orphans(layout);
     freed
+}
+
+/// `None`: a specification cannot be read, so its container may need any file.
+fn named_by_containers(layout: &Layout) -> Option<Vec<ObjectId>> {
+    let mut named = Vec::new();
+    for dir in fs::read_dir(layout.containers()).ok()? {
+        let launch = checkpoint::load::<SupervisorSpec>(&dir.ok()?.path().join(SPEC_FILE)).ok()?;
+        let uris = launch.into_iter().flat_map(|launch| launch.spec.uris);
+        named.extend(uris.filter_map(|uri| ObjectId::of_uri(&uri.value)?.ok()));
+    }
+    Some(named)
 }
 
 /// `files`: the least recently used first.
@@ -153,6 +162,30 @@ fn expired(files: &[StoredObject], max_bytes: u64, now: SystemTime) -> &[StoredO
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn space_is_freed_by_last_use_and_only_while_all_containers_are_known() {
+        let state = tempfile::tempdir().unwrap();
+        let layout = Layout::new(state.path());
+        fs::create_dir_all(layout.container("c1")).unwrap();
+        fs::create_dir_all(layout.inputs()).unwrap();
+        let [used, idle] = [2, 1].map(|hours| {
+            let id = ObjectId::new("ann", &format!("{hours:064x}")).unwrap();
+            let path = id.path_in(&layout.inputs());
+            let written = SystemTime::now() - Duration::from_hours(hours);
+            File::create(&path).unwrap().set_modified(written).unwrap();
+            (id, path)
+        });
+        checksum::create(&layout, &used.0, SystemTime::now());
+        let spec = layout.container("c1").join(SPEC_FILE);
+        let one_file = Space { bytes: 0, inodes: 1 };
+
+        fs::write(&spec, "{").unwrap();
+        assert_eq!(free(&layout, one_file), Space::default());
+        fs::remove_file(spec).unwrap();
+        assert_eq!(free(&layout, one_file), one_file);
+        assert_eq!([used.1.exists(), idle.1.exists()], [true, false]);
+    }
 
     #[test]
     fn the_cache_keeps_what_fits_and_what_is_in_use() {
