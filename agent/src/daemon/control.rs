@@ -1,13 +1,13 @@
 //! The commands of the node's owner: a Unix socket for root and the agent's own user. Each connection carries one request
 //! and its answer. The agent keeps nothing for a caller, so either may die at any time.
 
-use super::node_report::NodeReport;
+use super::node_report::{NodeReport, ReportError};
 use crate::{
     cgroup::Tree,
     guard::ports::PortGuard,
     link::registration::Registration,
     meter,
-    sys::unix_socket::with_short_path,
+    sys::unix_socket,
     tasks::{self, owners_kill},
 };
 use headroom_agent_core::{owner_ports::Port, tasks::Input};
@@ -16,15 +16,14 @@ use headroom_proto::{MAX_LINK_MESSAGE_BYTES, v1 as wire};
 use nix::unistd::geteuid;
 use prost::Message as _;
 use std::{
-    fs::{self, Permissions},
     io,
-    os::unix::fs::PermissionsExt as _,
     path::Path,
     time::{Duration, Instant},
 };
+use thiserror::Error;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{UnixListener, UnixStream},
+    net::UnixStream,
     sync::{mpsc, watch},
     time::{sleep, timeout},
 };
@@ -128,6 +127,16 @@ impl NodeState {
     }
 }
 
+#[derive(Debug, Error)]
+enum CallError {
+    #[error("the running agent is older than this command; restart it")]
+    UnknownCall,
+    #[error("the agent is busy or stopping; try again")]
+    Busy,
+    #[error(transparent)]
+    Report(#[from] ReportError),
+}
+
 /// The parts of the agent that answer.
 pub(super) struct Control {
     /// What never changes.
@@ -144,11 +153,7 @@ pub(super) struct Control {
 impl Control {
     /// Answers on the current runtime, one caller after the other, until the meter stops.
     pub(super) fn serve(mut self, meta: &Path) -> io::Result<()> {
-        let listener = with_short_path(meta, SOCKET, |path| {
-            let _ = fs::remove_file(path);
-            let listener = UnixListener::bind(path)?;
-            fs::set_permissions(path, Permissions::from_mode(0o600)).map(|()| listener)
-        })?;
+        let listener = unix_socket::listen(meta, SOCKET, 0o600)?;
         tokio::spawn(async move {
             let mut last_report = None;
             loop {
@@ -188,14 +193,14 @@ impl Control {
         (&mut caller).take(MAX_REQUEST_BYTES).read_to_end(&mut request).await?;
         let answer = match Request::decode(&*request)?.call {
             Some(call) => self.answer(call).await,
-            None => Err("the running agent is older than this command; restart it".to_owned()),
+            None => Err(CallError::UnknownCall),
         };
-        let answer =
-            answer.unwrap_or_else(|error| Answer { error: Some(error), ..Answer::default() });
+        let answer = answer
+            .unwrap_or_else(|error| Answer { error: Some(error.to_string()), ..Answer::default() });
         caller.write_all(&answer.encode_to_vec()).await
     }
 
-    async fn answer(&self, call: Call) -> Result<Answer, String> {
+    async fn answer(&self, call: Call) -> Result<Answer, CallError> {
         let mut answer = Answer { is_done: true, ..Answer::default() };
         match call {
             Call::State(()) => answer.state = Some(self.state()),
@@ -264,9 +269,9 @@ impl Control {
     }
 }
 
-fn send<T>(to: &mpsc::WeakSender<T>, message: T) -> Result<(), String> {
+fn send<T>(to: &mpsc::WeakSender<T>, message: T) -> Result<(), CallError> {
     let sent = to.upgrade().and_then(|to| to.try_send(message).ok());
-    sent.ok_or_else(|| "the agent is busy or stopping; try again".to_owned())
+    sent.ok_or(CallError::Busy)
 }
 
 /// Calls the agent whose own files are in `meta`. `None`: none listens there.
@@ -274,12 +279,7 @@ fn send<T>(to: &mpsc::WeakSender<T>, message: T) -> Result<(), String> {
 /// # Errors
 /// It does not answer, or refuses.
 pub async fn call(meta: &Path, call: Call) -> io::Result<Option<Answer>> {
-    use io::ErrorKind::{ConnectionRefused, NotFound, TimedOut};
-    let agent =
-        match with_short_path(meta, SOCKET, |path| std::os::unix::net::UnixStream::connect(path)) {
-            Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
-            connected => connected?,
-        };
+    let Some(agent) = unix_socket::connect(meta, SOCKET)? else { return Ok(None) };
     agent.set_nonblocking(true)?;
     let mut agent = UnixStream::from_std(agent)?;
     let mut answer = Vec::new();
@@ -288,7 +288,7 @@ pub async fn call(meta: &Path, call: Call) -> io::Result<Option<Answer>> {
         agent.shutdown().await?;
         agent.take(MAX_LINK_MESSAGE_BYTES as u64).read_to_end(&mut answer).await
     };
-    timeout(TIMEOUT, exchange).await.map_err(|_| TimedOut)??;
+    timeout(TIMEOUT, exchange).await.map_err(|_| io::ErrorKind::TimedOut)??;
     match Answer::decode(&*answer)? {
         Answer { error: Some(error), .. } => Err(io::Error::other(error)),
         Answer { is_done: false, .. } => Err(io::ErrorKind::UnexpectedEof.into()),

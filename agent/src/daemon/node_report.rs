@@ -10,6 +10,7 @@ use headroom_server::lending_report::{
     summary::Summary,
 };
 use std::{io, sync::Arc, time::Duration};
+use thiserror::Error;
 use tokio::{
     sync::{Mutex, mpsc, watch},
     task::spawn_blocking,
@@ -19,6 +20,11 @@ use tokio::{
 const WRITE_INTERVAL: Duration = Duration::from_secs(60);
 /// Finished tasks between two writes. The report lacks further ones.
 const MAX_FINISHED: usize = 20_000;
+
+/// The recorder's message names its file.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub(super) struct ReportError(String);
 
 #[derive(Clone)]
 pub(super) struct NodeReport {
@@ -99,7 +105,7 @@ impl NodeReport {
     pub(super) async fn read(
         &self,
         request: wire::GetLendingReportRequest,
-    ) -> Result<wire::LendingReport, String> {
+    ) -> Result<wire::LendingReport, ReportError> {
         self.take_readings().await;
         let report = self.recorder.read(move |store| {
             let mut summary = Summary::default();
@@ -115,6 +121,6 @@ impl NodeReport {
             coverage.gaps.clear();
             Ok(summary.report(&request, &coverage, unix_ms()))
         });
-        report.await
+        report.await.map_err(ReportError)
     }
 }

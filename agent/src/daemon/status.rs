@@ -1,19 +1,16 @@
 //! Lets every user of the node ask the running agent what it protects, without a credential of the cluster.
 
-use crate::sys::unix_socket::with_short_path;
+use crate::sys::unix_socket;
 use headroom_proto::v1 as wire;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use prost::Message as _;
 use std::{
-    fs::{self, Permissions},
     io::{self, Read as _},
-    os::unix::{fs::PermissionsExt as _, net::UnixStream},
     path::Path,
     time::Duration,
 };
 use tokio::{
     io::AsyncWriteExt as _,
-    net::UnixListener,
     sync::watch,
     time::{sleep, timeout},
 };
@@ -29,11 +26,7 @@ pub(super) fn serve(
     state_dir: &Path,
     mut reports: watch::Receiver<Option<wire::Report>>,
 ) -> io::Result<()> {
-    let listener = with_short_path(state_dir, SOCKET, |path| {
-        let _ = fs::remove_file(path);
-        let listener = UnixListener::bind(path)?;
-        fs::set_permissions(path, Permissions::from_mode(0o666)).map(|()| listener)
-    })?;
+    let listener = unix_socket::listen(state_dir, SOCKET, 0o666)?;
     tokio::spawn(async move {
         while reports.wait_for(Option::is_some).await.is_ok() {
             if let Ok((mut caller, _)) = listener.accept().await {
@@ -67,11 +60,7 @@ fn summary(node: wire::NodeReport, sees_owners: bool) -> wire::NodeReport {
 /// # Errors
 /// There may be one, but it does not answer.
 pub fn ask(state_dir: &Path) -> io::Result<Option<wire::NodeReport>> {
-    use io::ErrorKind::{ConnectionRefused, NotFound};
-    let agent = match with_short_path(state_dir, SOCKET, |path| UnixStream::connect(path)) {
-        Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => return Ok(None),
-        connected => connected?,
-    };
+    let Some(agent) = unix_socket::connect(state_dir, SOCKET)? else { return Ok(None) };
     agent.set_read_timeout(Some(TIMEOUT))?;
     let mut answer = Vec::new();
     agent.take(MAX_ANSWER_BYTES).read_to_end(&mut answer)?;
@@ -81,7 +70,7 @@ pub fn ask(state_dir: &Path) -> io::Result<Option<wire::NodeReport>> {
 /// The process of the agent that runs in this state directory.
 #[must_use]
 pub fn pid(state_dir: &Path) -> Option<i32> {
-    let agent = with_short_path(state_dir, SOCKET, |path| UnixStream::connect(path)).ok()?;
+    let agent = unix_socket::connect(state_dir, SOCKET).ok()??;
     // It is 0 for a process that this PID namespace does not have.
     Some(getsockopt(&agent, PeerCredentials).ok()?.pid()).filter(|pid| *pid > 0)
 }

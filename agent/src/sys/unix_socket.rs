@@ -6,11 +6,18 @@ use nix::{
 };
 use std::os::fd::{AsFd, FromRawFd as _, OwnedFd};
 use std::{
-    fs::File,
+    fs::{self, File, Permissions},
     io,
-    os::{fd::AsRawFd as _, unix::fs::OpenOptionsExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            fs::{OpenOptionsExt as _, PermissionsExt as _},
+            net::UnixStream,
+        },
+    },
     path::Path,
 };
+use tokio::net::UnixListener;
 
 /// Calls `act` with a short path to `name` in `dir`.
 pub(crate) fn with_short_path<T>(
@@ -20,6 +27,24 @@ pub(crate) fn with_short_path<T>(
 ) -> io::Result<T> {
     let dir = File::options().read(true).custom_flags(libc::O_PATH).open(dir)?;
     act(&format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()))
+}
+
+/// Replaces the socket that an earlier process has left.
+pub(crate) fn listen(dir: &Path, name: &str, mode: u32) -> io::Result<UnixListener> {
+    with_short_path(dir, name, |path| {
+        let _ = fs::remove_file(path);
+        let listener = UnixListener::bind(path)?;
+        fs::set_permissions(path, Permissions::from_mode(mode)).map(|()| listener)
+    })
+}
+
+/// `None`: nobody listens there.
+pub(crate) fn connect(dir: &Path, name: &str) -> io::Result<Option<UnixStream>> {
+    use io::ErrorKind::{ConnectionRefused, NotFound};
+    match with_short_path(dir, name, |path| UnixStream::connect(path)) {
+        Err(error) if matches!(error.kind(), NotFound | ConnectionRefused) => Ok(None),
+        connected => connected.map(Some),
+    }
 }
 
 /// Sends one message with a copy of a descriptor.
