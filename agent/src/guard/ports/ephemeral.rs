@@ -2,7 +2,10 @@
 //!
 //! The setting holds for the whole machine until it reboots. So the agent notes what it has added, and takes only that back.
 
-use crate::state::checkpoint::{self, CheckpointError};
+use crate::{
+    runtime::supervisor::boot_id,
+    state::checkpoint::{self, CheckpointError},
+};
 use headroom_allocator_core::ports::Ports;
 use serde::{Deserialize, Serialize};
 use std::{fs, io, ops::RangeInclusive, path::Path};
@@ -47,8 +50,9 @@ pub(crate) fn reserve(meta: &Path, listed: &[RangeInclusive<u16>]) -> Result<(),
     if wanted.count() as usize > all.len() / 2 {
         return Err(ReserveError::TooMany(wanted.count(), all.len()));
     }
-    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let before = checkpoint::load::<Added>(&file)?.filter(|it| it.boot_id == boot_id);
+    let boot_id = boot_id()?;
+    // 0.10.0 stored the ID with its newline.
+    let before = checkpoint::load::<Added>(&file)?.filter(|it| it.boot_id.trim() == boot_id);
     let before = ports_of(before.into_iter().flat_map(|it| it.ranges));
     let of_others = parse(&fs::read_to_string(RESERVED)?).minus(&before);
     let added = wanted.minus(&of_others);
