@@ -29,6 +29,8 @@ pub enum Deletion {
     Nothing,
     /// All but its results and its output.
     Scratch,
+    /// Also its results, which the store has.
+    ScratchAndResults,
     Everything,
 }
 
@@ -36,6 +38,21 @@ impl Retention {
     /// `results`: how many the task has declared. `None`: nobody knows which of its files matter.
     #[must_use]
     pub fn deletion(
+        self,
+        age: Duration,
+        later_attempts: usize,
+        results: impl FnOnce() -> Option<usize>,
+        are_stored: impl Fn() -> bool,
+    ) -> Deletion {
+        match self.deletion_of_only_copy(age, later_attempts, results) {
+            Deletion::Nothing | Deletion::Scratch if self.is_below_floor && are_stored() => {
+                Deletion::ScratchAndResults
+            }
+            deletion => deletion,
+        }
+    }
+
+    fn deletion_of_only_copy(
         self,
         age: Duration,
         later_attempts: usize,
@@ -107,8 +124,9 @@ mod tests {
         let day = Duration::from_hours(24);
         let retention =
             Retention { scratch: day, results: day, is_below_floor: true, lends_only: true };
-        let deletion = |results| retention.deletion(day / 2, 0, || results);
+        let deletion = |results| retention.deletion(day / 2, 0, || results, || false);
         assert_eq!([None, Some(0), Some(1)].map(deletion), [Scratch; 3]);
+        assert_eq!(retention.deletion(day / 2, 0, || Some(1), || true), ScratchAndResults);
     }
 
     #[test]
@@ -126,7 +144,7 @@ mod tests {
             (901, 0, [Everything, Everything, Everything]),
         ] {
             let deletion = |results| {
-                retention.deletion(Duration::from_secs(age_s), later_attempts, || results)
+                retention.deletion(Duration::from_secs(age_s), later_attempts, || results, || true)
             };
             assert_eq!(
                 [None, Some(0), Some(1)].map(deletion),

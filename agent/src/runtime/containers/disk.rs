@@ -45,8 +45,8 @@ impl Config {
     }
 }
 
-/// Whether further results may stay on the disk. They are never deleted early, so they must leave the node its floor.
-/// One that `lends_only` would run nothing at all there, so it stops before.
+/// Whether further results may stay on the disk. Those that no store has are never deleted early, so they must
+/// leave the node its floor. One that `lends_only` would run nothing at all there, so it stops before.
 #[must_use]
 pub fn can_keep_results(state: &Path, floor_bytes: Option<u64>, lends_only: bool) -> bool {
     if lends_only {

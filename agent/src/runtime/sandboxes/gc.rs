@@ -73,12 +73,14 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
                         continue;
                     }
                     let results = std::cell::LazyCell::new(|| layout.kept_paths(&id));
-                    let done = match retention
-                        .deletion(age, later_attempts, || results.as_ref().map(Vec::len))
-                    {
-                        Deletion::Nothing | Deletion::Scratch
-                            if retention.is_below_floor && layout.has_stored_results(&id) =>
-                        {
+                    let deletion = retention.deletion(
+                        age,
+                        later_attempts,
+                        || results.as_ref().map(Vec::len),
+                        || layout.has_stored_results(&id),
+                    );
+                    let done = match deletion {
+                        Deletion::ScratchAndResults => {
                             let checkpoint = layout.unsaved_checkpoint(&id);
                             layout.remove_scratch(&run, checkpoint.as_slice(), remove_tree_gently)
                         }
