@@ -1,5 +1,6 @@
 //! A job's record in words and as JSON, for `job list`, `job status`, `inspect` and `wait`.
 
+use headroom_jobs::attempt::is_failure;
 use headroom_proto::v1::{JobCounts, JobRecord, JobResult, JobState, TaskAttempt, TaskRecord};
 use serde::Serialize;
 
@@ -164,6 +165,23 @@ pub(crate) fn memory_warning(job: &JobRecord) -> Option<String> {
     Some(format!("the kernel killed a process of {tasks} for lack of memory"))
 }
 
+fn failures(job: &JobRecord) -> Option<String> {
+    let last = job.last_attempt.as_deref()?;
+    // It may have been preempted after the failures.
+    let has_failed = last
+        .state
+        .try_into()
+        .is_ok_and(|state| is_failure(state, last.reason.into(), last.continues));
+    let last = exit(last);
+    Some(match (job.failures, has_failed) {
+        (0, _) => return None,
+        (1, true) => format!("failed once: {last}"),
+        (1, false) => format!("failed once; a later attempt: {last}"),
+        (count, true) => format!("failed {count} times, last: {last}"),
+        (count, false) => format!("failed {count} times; a later attempt: {last}"),
+    })
+}
+
 /// What there is to know besides the state: `failed 15 times, last: exit code 3; next start in 40s`.
 pub(crate) fn details(job: &JobRecord) -> String {
     let next = job.next_start_ms.map(|at_ms| match job.state() {
@@ -183,10 +201,7 @@ pub(crate) fn details(job: &JobRecord) -> String {
         }
         _ if !waits_for.is_empty() => Some(format!("after {}", waits_for.join(", "))),
         (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),
-        _ => last.filter(|_| job.failures > 0).map(|last| match job.failures {
-            1 => format!("failed once: {last}"),
-            count => format!("failed {count} times, last: {last}"),
-        }),
+        _ => failures(job),
     };
     let orphan = job
         .is_orphan

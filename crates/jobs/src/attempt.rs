@@ -114,6 +114,13 @@ pub struct Attempt {
     pub earlier_starts: u32,
 }
 
+/// Whether an attempt that has ended so counts as a failure of its task.
+#[must_use]
+pub const fn is_failure(state: TaskState, reason: Reason, continues: bool) -> bool {
+    matches!(state, TaskState::Failed | TaskState::Error) && !continues
+        || matches!(reason, Reason::HealthCheck | Reason::MemoryLimit)
+}
+
 impl Attempt {
     /// One of which nothing else is known.
     #[must_use]
@@ -154,8 +161,7 @@ impl Attempt {
     /// Kills, preemptions and lost nodes are no failures.
     #[must_use]
     pub const fn is_failure(&self) -> bool {
-        matches!(self.state, TaskState::Failed | TaskState::Error) && !self.continues
-            || matches!(self.reason, Reason::HealthCheck | Reason::MemoryLimit)
+        is_failure(self.state, self.reason, self.continues)
     }
 
     #[must_use]
