@@ -95,6 +95,15 @@ pub(crate) async fn trial(
     output.either(&report, || report.page(output))
 }
 
+/// Why a window says nothing about lent work.
+#[derive(Debug, thiserror::Error)]
+enum NoLentWork {
+    #[error("no lent task runs there any more")]
+    Gone,
+    #[error("lent tasks were paused there, by the node's owner or for lack of memory")]
+    Paused,
+}
+
 struct Trial<'a> {
     source: Source<'a>,
     node: AgentState,
@@ -116,8 +125,9 @@ impl Trial<'_> {
             let alone_first = RandomState::new().hash_one(()).is_multiple_of(2);
             let first = self.window(alone_first).await?;
             let second = self.window(!alone_first).await?;
-            let (Some(first), Some(second)) = (first, second) else {
-                return Ok(Some("no lent task runs there any more".to_owned()));
+            let (first, second) = match (first, second) {
+                (Ok(first), Ok(second)) => (first, second),
+                (Err(why), _) | (_, Err(why)) => return Ok(Some(why.to_string())),
             };
             let (alone, beside_lent) = if alone_first { (first, second) } else { (second, first) };
             self.pairs.push(Pair { beside_lent, alone });
@@ -128,8 +138,7 @@ impl Trial<'_> {
         Ok(None)
     }
 
-    /// `None`: nothing was lent meanwhile.
-    async fn window(&mut self, alone: bool) -> Result<Option<Window>, Failure> {
+    async fn window(&mut self, alone: bool) -> Result<Result<Window, NoLentWork>, Failure> {
         self.observe(self.length + LEASE, alone).await?;
         if let Some(probe) = &self.probe {
             probe.begin();
@@ -153,7 +162,13 @@ impl Trial<'_> {
             ..Window::between(self.last.as_ref(), &now, alone, answers)
         };
         self.last = Some(now);
-        Ok((!lent.is_empty()).then_some(window))
+        Ok(if lent.is_empty() {
+            Err(NoLentWork::Gone)
+        } else if paused && !alone {
+            Err(NoLentWork::Paused)
+        } else {
+            Ok(window)
+        })
     }
 
     async fn observe(&self, time: Duration, pause_lent: bool) -> Result<(), Failure> {
