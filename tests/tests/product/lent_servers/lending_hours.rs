@@ -92,3 +92,14 @@ fn the_hours_end_without_an_agent() {
     cluster.join(0, "");
     cluster.laptop.shell("ann").until("headroom inspect late | grep 'lending hours'");
 }
+
+#[test]
+fn a_paused_task_is_told_why_it_could_not_save_its_work() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.join(0, "");
+    cluster.laptop.shell("ann").out("headroom run --queue -n frozen --grace 1s sleep 600");
+    cluster.nodes[0].shell("root").until("headroom ps --local=state -q | grep frozen");
+    cluster.nodes[0].shell("root").out("headroom lending pause --local=state");
+    cluster.join(0, &hours(&[period(now_s() - 600, 608)]));
+    cluster.laptop.shell("ann").until("headroom inspect frozen | grep 'could not save its work'");
+}

@@ -5,6 +5,8 @@ use headroom_tests::ReferenceCluster;
 
 const LOG: &str = "[log]\nfile = '/srv/agent.log'";
 const TICKS: &str = "sh -c 'while sleep 0.05; do echo >> ticks; done'";
+const HAS_TICKED: &str =
+    "f=$(find state/slaves -name ticks); n=$(wc -l < $f); sleep 0.4; [ $(wc -l < $f) != $n ]";
 
 #[test]
 fn the_owner_sees_and_stops_tasks_without_the_allocator_and_without_the_agent() {
@@ -29,12 +31,10 @@ fn the_owner_sees_and_stops_tasks_without_the_allocator_and_without_the_agent() 
         cluster.nodes[0].shell("dan").fails(&format!("headroom {command}"), "only root");
     }
 
-    let has_ticked =
-        "f=$(find state/slaves -name ticks); n=$(wc -l < $f); sleep 0.4; [ $(wc -l < $f) != $n ]";
     root.out("headroom lending pause --for 1h; headroom ps | grep 'ticker *frozen'");
-    assert_ne!(root.run(has_ticked).code, 0);
+    assert_ne!(root.run(HAS_TICKED).code, 0);
     root.out("headroom lending on; headroom lending pause --for 1s");
-    root.until(has_ticked);
+    root.until(HAS_TICKED);
     root.out("headroom lending drain; headroom status | grep 'no: .*takes no new ones'; headroom kill ticker");
     root.until("[ \"$(headroom ps -q)\" = other ]");
 
@@ -53,6 +53,33 @@ fn the_owner_sees_and_stops_tasks_without_the_allocator_and_without_the_agent() 
     cluster.nodes[0].shell("root").out("headroom lending on");
     ann.until("headroom ps | grep 'other .*lent'");
     ann.out("headroom why ticker | grep \"owner has killed it\"");
+}
+
+#[test]
+fn tasks_that_a_crashed_agent_has_paused_go_on_with_lending() {
+    let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
+    ann.out(&format!("headroom run --queue -n ticker {TICKS}"));
+    root.until(HAS_TICKED);
+    root.out("headroom lending pause; headroom ps | grep 'ticker *frozen'");
+    root.out(&format!("kill -KILL {}", cluster.daemon_pids()[0]));
+    root.until("flock -n state/lock true");
+    assert_ne!(root.run(HAS_TICKED).code, 0);
+    root.out("headroom lending on --local");
+    root.until(HAS_TICKED);
+}
+
+#[test]
+fn the_owners_kill_is_not_shown_as_the_reason_of_an_earlier_failure() {
+    let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let job = "[ $HEADROOM_ATTEMPT != 1 ] || exit 3; echo ready; sleep 600";
+    ann.out(&format!("headroom run --queue -n flaky --retries 1 sh -c '{job}'"));
+    ann.until("headroom logs flaky | grep ready");
+    ann.out("headroom inspect flaky | grep 'failed once: exit code 3'");
+    cluster.nodes[0].shell("root").out("headroom kill flaky");
+    ann.until("headroom inspect flaky | grep 'failed once; a later attempt: .*owner'");
 }
 
 #[test]
@@ -109,6 +136,10 @@ fn default_nodes_run_the_owners_trial_without_the_allocator() {
     let report =
         cluster.nodes[0].shell("root").run("headroom lending trial --for 30s --json").json();
     assert!(report["pairs"].as_array().is_some_and(|pairs| pairs.len() >= 3), "{report}");
+
+    // Both windows of a pair would be without lent work, and show no harm.
+    let paused = "headroom lending pause > /dev/null; headroom lending trial --for 30s";
+    cluster.nodes[0].shell("root").out(&format!("{paused} | grep 'after 0 pairs.*were paused'"));
 }
 
 fn reload(cluster: &ReferenceCluster, line: &str) {

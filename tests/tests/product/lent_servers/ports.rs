@@ -104,3 +104,21 @@ fn used_and_listed_ports_stay_closed_and_jobs_get_others() {
     stop_agent(&cluster);
     assert_eq!(root.out(&format!("headroom lending off > /dev/null; cat {RESERVED}")), "45000");
 }
+
+#[test]
+fn an_owner_keeps_more_ports_than_the_kernel_can_report_at_once() {
+    let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
+    let root = cluster.nodes[0].shell("root");
+    let agent = cluster.daemon_pids()[0];
+    // The stopped agent reads no reports, and the kernel's queue holds 4,096.
+    let listen = format!(
+        "import os, signal, socket, time
+held = [socket.create_server(('', port)) for port in range(10000, 15000)]
+os.kill({agent}, signal.SIGCONT)
+time.sleep(2)
+"
+    );
+    root.write_file("listen.py", &listen);
+    root.out(&format!("ulimit -n 6000; kill -STOP {agent}; python3 listen.py"));
+    assert_eq!(open_to(cluster.laptop.shell("ann"), "10000 14999 15000"), "15000");
+}
