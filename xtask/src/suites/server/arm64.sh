@@ -38,7 +38,6 @@ equal "$(< "$CGROUPS/headroom_revocable.slice/cpu.idle")" 1
 h kill busy
 
 step "a borrower's task is isolated"
-# The node's own users are not.
 headroom token create lab --role '*' --user alice > /srv/token
 headroom ca > /srv/ca
 export HEADROOM_CREDENTIAL=/srv/token HEADROOM_CA=/srv/ca
