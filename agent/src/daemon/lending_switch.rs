@@ -50,8 +50,11 @@ fn read(state_dir: &Path) -> Switch {
 /// # Errors
 /// The directory can't be written.
 pub fn set(state_dir: &Path, added: Option<Switch>) -> io::Result<()> {
-    let (file, new) =
-        (state_dir.join(FILE), state_dir.join(format!("{FILE}.{}", std::process::id())));
+    // A deploy script's pause must not overwrite a simultaneous `off`. No task can open this directory and hold the lock.
+    let meta = File::open(Layout::new(state_dir).meta()).ok();
+    let _turn = meta.and_then(|meta| Flock::lock(meta, FlockArg::LockExclusive).ok());
+    let file = state_dir.join(FILE);
+    let new = state_dir.join(format!("{FILE}.{}", std::process::id()));
     let Some(added) = added else {
         return fs::remove_file(file).or_else(|error| match error.kind() {
             io::ErrorKind::NotFound => Ok(()),
@@ -181,5 +184,26 @@ mod tests {
         assert_eq!(read(dir.path()).off_until_ms, Switch::FOR_GOOD);
         set(dir.path(), None).unwrap();
         assert_eq!(read(dir.path()), Switch::default());
+    }
+
+    #[test]
+    fn simultaneous_commands_keep_each_others_restrictions() {
+        let dir = tempfile::tempdir().unwrap();
+        let state_dir = dir.path();
+        fs::create_dir(Layout::new(state_dir).meta()).unwrap();
+        let pause = Switch { paused_until_ms: 1, ..Switch::default() };
+        for _ in 0..50 {
+            let start = &std::sync::Barrier::new(2);
+            std::thread::scope(|scope| {
+                for added in [pause, Switch::OFF] {
+                    scope.spawn(move || {
+                        start.wait();
+                        set(state_dir, Some(added)).unwrap();
+                    });
+                }
+            });
+            assert_eq!(read(state_dir), pause.and(Switch::OFF));
+            set(state_dir, None).unwrap();
+        }
     }
 }
