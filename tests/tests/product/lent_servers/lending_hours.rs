@@ -94,12 +94,16 @@ fn the_hours_end_without_an_agent() {
 }
 
 #[test]
-fn a_paused_task_is_told_why_it_could_not_save_its_work() {
+fn a_task_that_is_paused_at_the_end_keeps_what_it_had_saved() {
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     cluster.join(0, "");
-    cluster.laptop.shell("ann").out("headroom run --queue -n frozen --grace 1s sleep 600");
-    cluster.nodes[0].shell("root").until("headroom ps --local=state -q | grep frozen");
+    let job = "cat state/saved && exit; echo kept > state/saved; echo ready; sleep 600";
+    let ann = cluster.laptop.shell("ann");
+    ann.out(&format!("headroom run --queue -n frozen --grace 1s --checkpoint state sh -c '{job}'"));
+    ann.until("headroom logs frozen | grep ready");
     cluster.nodes[0].shell("root").out("headroom lending pause --local=state");
     cluster.join(0, &hours(&[period(now_s() - 600, 608)]));
     cluster.laptop.shell("ann").until("headroom inspect frozen | grep 'could not save its work'");
+    cluster.join(1, "");
+    cluster.laptop.shell("ann").out("headroom wait frozen; headroom logs frozen | grep kept");
 }
