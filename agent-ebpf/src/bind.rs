@@ -10,11 +10,11 @@ use aya_ebpf::{
     programs::{SockAddrContext, SockContext},
 };
 use core::ffi::c_void;
-use headroom_agent_ebpf::network::UDP_PORTS_AT;
+use headroom_agent_ebpf::network::{RESERVED_BY_NUMBER, RESERVED_FULLY, UDP_PORTS_AT};
 
 use crate::object::context;
 
-/// 1 for each reserved port.
+/// [`RESERVED_BY_NUMBER`] or [`RESERVED_FULLY`] for each reserved port.
 #[map]
 static RESERVED_PORTS: Array<u8> = Array::with_max_entries(2 * UDP_PORTS_AT, 0);
 /// 1 for each UDP port that a lent task has bound by its number.
@@ -81,10 +81,10 @@ fn is_set(table: &Array<u8>, index: u32) -> bool {
 }
 
 #[inline(always)]
-fn set(table: &Array<u8>, index: u32) {
+fn set(table: &Array<u8>, index: u32, value: u8) {
     if let Some(flag) = table.get_ptr_mut(index) {
         // SAFETY: it points into the table.
-        unsafe { flag.write_volatile(1) };
+        unsafe { flag.write_volatile(value) };
     }
 }
 
@@ -106,7 +106,7 @@ fn lent_bind(call: *mut bpf_sock_addr) -> i32 {
         return refuse(EADDRINUSE);
     }
     if index >= UDP_PORTS_AT {
-        set(&LENT_UDP_PORTS, index - UDP_PORTS_AT);
+        set(&LENT_UDP_PORTS, index - UDP_PORTS_AT, 1);
     }
     PASS
 }
@@ -125,7 +125,7 @@ pub(crate) fn lent_bound6(ctx: SockContext) -> i32 {
 #[inline(always)]
 fn lent_bound(socket: *mut bpf_sock) -> i32 {
     match index_of(socket.cast(), context!(socket, type_), context!(socket, src_port) as u16) {
-        Some(index) if is_set(&RESERVED_PORTS, index) => refuse(EADDRINUSE),
+        Some(index) if RESERVED_PORTS.get(index) == Some(&RESERVED_FULLY) => refuse(EADDRINUSE),
         _ => PASS,
     }
 }
@@ -147,12 +147,13 @@ pub(crate) fn owner_bind6(ctx: SockAddrContext) -> i32 {
 fn owner_bind(call: *mut bpf_sock_addr) {
     let Some(index) = requested_index(call) else { return };
     let is_tcp = index < UDP_PORTS_AT;
+    let is_reserved = is_set(&RESERVED_PORTS, index);
     // A name server binds a random UDP port for each query.
-    let is_wanted =
-        is_tcp || is_set(&RESERVED_PORTS, index) || is_set(&LENT_UDP_PORTS, index - UDP_PORTS_AT);
+    let is_wanted = is_tcp || is_reserved || is_set(&LENT_UDP_PORTS, index - UDP_PORTS_AT);
+    let is_reported = is_wanted && is_owner() && WANTED_PORTS.output::<u32>(&index, 0).is_ok();
     // The agent has to know of each reserved port, or it would never expire.
-    if is_wanted && is_owner() && WANTED_PORTS.output::<u32>(&index, 0).is_ok() && is_tcp {
-        set(&RESERVED_PORTS, index);
+    if is_reported && is_tcp && !is_reserved {
+        set(&RESERVED_PORTS, index, RESERVED_BY_NUMBER);
     }
 }
 

@@ -87,3 +87,7 @@ pub const SERVICE_NETWORK: [u8; 2] = [127, 77];
 
 /// The index of a UDP port in the table of reserved ports is its number plus this. That of a TCP port is its number.
 pub const UDP_PORTS_AT: u32 = 1 << 16;
+/// In that table: a lent task cannot ask for this port, but the kernel may choose it for port 0.
+pub const RESERVED_BY_NUMBER: u8 = 1;
+/// In that table: the kernel's choice is refused too.
+pub const RESERVED_FULLY: u8 = 2;

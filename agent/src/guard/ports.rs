@@ -17,7 +17,7 @@ use crate::{
     state::checkpoint,
     sys::clock::now,
 };
-use headroom_agent_core::owner_ports::{OwnerPorts, Port};
+use headroom_agent_core::owner_ports::{OwnerPorts, Port, Reservation};
 use headroom_allocator_core::time::Time;
 use headroom_server::callers::{BoundSocket, Listing, bound_sockets};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -176,10 +176,7 @@ impl Watcher {
         let not_owners: Vec<_> =
             groups.filter_map(|it| it.inode(Controller::Unified).ok()).collect();
         self.programs.watch_owners(root, &not_owners)?;
-        self.ports
-            .reserved()
-            .into_iter()
-            .try_for_each(|it| self.programs.set_reserved(it, true))?;
+        self.ports.reserved().into_iter().try_for_each(|port| self.update_kernel(port))?;
         self.scan_twice()?;
         v2_dirs(&self.lent).try_for_each(|dir| self.programs.restrict(dir))?;
         for (socket, _) in self.lent_sockets(Listing::All)? {
@@ -233,12 +230,9 @@ impl Watcher {
     }
 
     fn renew(&mut self, must_forget: bool) -> io::Result<()> {
-        let released = if must_forget { self.ports.forget() } else { self.ports.expire(now()) };
+        let changed = if must_forget { self.ports.forget() } else { self.ports.expire(now()) };
         let scanned = self.scan();
-        for port in released.into_iter().filter(|port| !self.ports.is_reserved(*port)) {
-            self.programs.set_reserved(port, false)?;
-            self.has_changed = true;
-        }
+        changed.into_iter().try_for_each(|port| self.update_kernel(port))?;
         if must_forget {
             self.next_save = now();
         }
@@ -260,7 +254,7 @@ impl Watcher {
             let id = socket.cgroup.unwrap_or_default();
             if let Some(cgroup) = lent.get(&id) {
                 // An owner may have a UDP port of the same number on another address, by chance.
-                if socket.is_tcp && self.ports.is_reserved(port_of(&socket)) {
+                if socket.is_tcp && self.ports.reservation(port_of(&socket)) == Reservation::Full {
                     self.evict(&socket, cgroup.clone());
                 }
             } else if !supervisors.contains_key(&id) {
@@ -288,13 +282,17 @@ impl Watcher {
 
     fn reserve(&mut self, port: Port) -> io::Result<()> {
         if self.ports.note_use(now(), port) {
-            self.programs.set_reserved(port, true)?;
-            self.has_changed = true;
+            self.update_kernel(port)?;
             if !self.ports.is_ephemeral(port) {
                 self.next_save = now();
             }
         }
         Ok(())
+    }
+
+    fn update_kernel(&mut self, port: Port) -> io::Result<()> {
+        self.has_changed = true;
+        self.programs.set_reservation(port, self.ports.reservation(port))
     }
 
     fn evict(&self, socket: &BoundSocket, cgroup: PathBuf) {

@@ -13,6 +13,8 @@ use std::{
 const MAX_MEMORY: Duration = Duration::from_secs(90 * 86_400);
 /// Most ports in the ephemeral range are never used again. They stay as long as they were used, and at least this long.
 const MIN_MEMORY: Duration = Duration::from_secs(600);
+/// An owner that has had an ephemeral port for so long is taken for a service, which gets as long to restart.
+const SERVICE_TIME: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -38,10 +40,22 @@ impl fmt::Display for Port {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reservation {
+    None,
+    /// A lent task cannot ask for the port, but may get it from a bind to port 0. Programs do not expect that call to
+    /// fail, and a busy server leaves thousands of ephemeral ports behind.
+    ByNumber,
+    /// A lent task does not get the port in either way.
+    Full,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Usage {
     since: Time,
     reserved_until: Time,
+    /// Until when a service may still be restarting.
+    service_until: Option<Time>,
 }
 
 /// The number of ports bounds it.
@@ -63,7 +77,7 @@ impl OwnerPorts {
     ) -> Self {
         let usage = |left_s| {
             let left = Duration::from_secs(left_s).min(MAX_MEMORY);
-            Usage { since: now, reserved_until: now + left }
+            Usage { since: now, reserved_until: now + left, service_until: None }
         };
         Self {
             listed: listed.flat_map(|number| [Port::Tcp(number), Port::Udp(number)]).collect(),
@@ -77,25 +91,28 @@ impl OwnerPorts {
         self.ephemeral.contains(&port.number())
     }
 
-    /// An owner has bound the port, or still has it. Returns whether that is news.
+    /// An owner has bound the port, or still has it. Returns whether its reservation has changed.
     pub fn note_use(&mut self, now: Time, port: Port) -> bool {
-        let before = self.used.get(&port).copied();
-        let Usage { since, reserved_until } =
-            before.unwrap_or(Usage { since: now, reserved_until: now });
-        let memory = match self.is_ephemeral(port) {
-            true => now.since(since).clamp(MIN_MEMORY, MAX_MEMORY),
-            false => MAX_MEMORY,
-        };
-        self.used.insert(port, Usage { since, reserved_until: reserved_until.max(now + memory) });
-        before.is_none()
+        let before = self.reservation(port);
+        let min_memory = if self.is_ephemeral(port) { MIN_MEMORY } else { MAX_MEMORY };
+        let first = Usage { since: now, reserved_until: now, service_until: None };
+        let usage = self.used.entry(port).or_insert(first);
+        let age = now.since(usage.since);
+        usage.reserved_until = usage.reserved_until.max(now + age.clamp(min_memory, MAX_MEMORY));
+        usage.service_until = (age >= SERVICE_TIME).then_some(now + SERVICE_TIME);
+        self.reservation(port) != before
     }
 
-    /// Returns the ports that are no longer reserved.
+    /// Returns the ports whose reservation may have changed.
     pub fn expire(&mut self, now: Time) -> Vec<Port> {
-        self.release(|usage| usage.reserved_until <= now)
+        let mut changed = self.release(|usage| usage.reserved_until <= now);
+        for (port, usage) in &mut self.used {
+            changed.extend(usage.service_until.take_if(|until| *until <= now).map(|_| *port));
+        }
+        changed
     }
 
-    /// The same for all that the operator has not listed.
+    /// Releases all ports that the operator has not listed, and returns them.
     pub fn forget(&mut self) -> Vec<Port> {
         self.release(|_| true)
     }
@@ -106,8 +123,15 @@ impl OwnerPorts {
     }
 
     #[must_use]
-    pub fn is_reserved(&self, port: Port) -> bool {
-        self.listed.contains(&port) || self.used.contains_key(&port)
+    pub fn reservation(&self, port: Port) -> Reservation {
+        match self.used.get(&port) {
+            _ if self.listed.contains(&port) => Reservation::Full,
+            None => Reservation::None,
+            Some(Usage { service_until: None, .. }) if self.is_ephemeral(port) => {
+                Reservation::ByNumber
+            }
+            Some(_) => Reservation::Full,
+        }
     }
 
     #[must_use]
@@ -151,17 +175,34 @@ mod tests {
         let grpc = Port::Tcp(50_051);
         let passing = Port::Tcp(40_000);
         let mut ports = new(&[]);
-        for port in [redis, grpc, passing, Port::Tcp(5_432)] {
+        for port in [redis, grpc, passing] {
             assert!(ports.note_use(day(0), port));
         }
-        assert!(!ports.note_use(day(7), grpc));
+        assert!(!ports.note_use(day(0), redis));
+        ports.note_use(day(0), Port::Tcp(5_432));
+        ports.note_use(day(7), grpc);
         assert_eq!(ports.expire(day(7)), [passing]);
         let saved = ports.save(day(10));
         let mut ports = new(&saved);
         assert_eq!(ports.expire(day(3)), []);
         assert_eq!(ports.expire(day(79)), [grpc]);
         assert_eq!(ports.expire(day(80)), [redis]);
-        assert!(ports.is_reserved(Port::Udp(5_432)) && ports.is_reserved(Port::Tcp(5_432)));
+        assert_eq!(ports.reserved(), [Port::Tcp(5_432), Port::Udp(5_432)].into());
+    }
+
+    #[test]
+    fn the_kernels_choice_is_refused_only_while_a_service_may_restart() {
+        let mut ports = OwnerPorts::new(day(0), [45_000].into_iter(), 32_768..=60_999, &[]);
+        let grpc = Port::Tcp(50_051);
+        assert_eq!(ports.reservation(Port::Udp(45_000)), Reservation::Full);
+        assert_eq!(ports.reservation(grpc), Reservation::None);
+        ports.note_use(day(0), grpc);
+        assert_eq!(ports.reservation(grpc), Reservation::ByNumber);
+        assert!(ports.note_use(day(7), grpc));
+        assert_eq!(ports.expire(day(7) + SERVICE_TIME / 2), []);
+        assert_eq!(ports.reservation(grpc), Reservation::Full);
+        assert_eq!(ports.expire(day(7) + SERVICE_TIME), [grpc]);
+        assert_eq!(ports.reservation(grpc), Reservation::ByNumber);
     }
 
     #[test]

@@ -15,8 +15,8 @@ use aya::{
     maps::{MapData, RingBuf},
 };
 use aya_obj::generated::bpf_attach_type as Hook;
-use headroom_agent_core::owner_ports::Port;
-use headroom_agent_ebpf::network::UDP_PORTS_AT;
+use headroom_agent_core::owner_ports::{Port, Reservation};
+use headroom_agent_ebpf::network::{RESERVED_BY_NUMBER, RESERVED_FULLY, UDP_PORTS_AT};
 use std::{
     io,
     os::fd::{AsFd, BorrowedFd, OwnedFd},
@@ -96,12 +96,17 @@ impl PortPrograms {
         Ok(())
     }
 
-    pub(crate) fn set_reserved(&self, port: Port, is_reserved: bool) -> io::Result<()> {
+    pub(crate) fn set_reservation(&self, port: Port, reservation: Reservation) -> io::Result<()> {
         let index = match port {
             Port::Tcp(number) => u32::from(number),
             Port::Udp(number) => UDP_PORTS_AT + u32::from(number),
         };
-        bpf::update(&self.reserved, &index.to_ne_bytes(), &[is_reserved.into()])
+        let value = match reservation {
+            Reservation::None => 0,
+            Reservation::ByNumber => RESERVED_BY_NUMBER,
+            Reservation::Full => RESERVED_FULLY,
+        };
+        bpf::update(&self.reserved, &index.to_ne_bytes(), &[value])
     }
 
     /// Counts a socket that was opened before these programs were attached.

@@ -106,6 +106,52 @@ fn used_and_listed_ports_stay_closed_and_jobs_get_others() {
 }
 
 #[test]
+fn ports_that_owners_have_left_behind_do_not_fail_a_bind_to_port_zero() {
+    let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
+    let root = cluster.nodes[0].shell("root");
+    root.write_file("try.py", TRY_PORTS);
+    root.out("python3 try.py $(seq 40000 40999)");
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(open_to(ann, "40000 40999 8080"), "8080");
+    // It keeps the last of those ports during two of the agent's scans.
+    let listen = "import socket, time
+held = None
+for _ in range(2000):
+    server = socket.create_server(('', 0))
+    if 40000 <= server.getsockname()[1] < 41000:
+        held = server
+time.sleep(11)
+print(held is not None)
+";
+    ann.write_file("listen.py", listen);
+    assert_eq!(
+        ann.out("timeout 120 headroom run -n zero --upload listen.py python3 listen.py"),
+        "True"
+    );
+    ann.out("headroom inspect zero > inspected; ! grep 'owner needs' inspected");
+}
+
+#[test]
+fn a_bind_to_port_zero_gets_no_listed_port_after_the_kernels_setting_is_reset() {
+    let Some(cluster) = with_one_node(AS_INSTALLED, "owner_ports = ['40000-40999']") else {
+        return;
+    };
+    cluster.nodes[0].shell("root").out(&format!("echo > {RESERVED}"));
+    let listen = "import errno, socket
+errors = set()
+for _ in range(2000):
+    try:
+        assert not 40000 <= socket.create_server(('', 0)).getsockname()[1] < 41000
+    except OSError as error:
+        errors.add(errno.errorcode[error.errno])
+print(*errors)
+";
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("listen.py", listen);
+    assert_eq!(ann.out("headroom run --upload listen.py python3 listen.py"), "EADDRINUSE");
+}
+
+#[test]
 fn an_owner_keeps_more_ports_than_the_kernel_can_report_at_once() {
     let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
     let root = cluster.nodes[0].shell("root");
