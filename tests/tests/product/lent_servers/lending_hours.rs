@@ -7,12 +7,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const OPEN_S: u64 = 8;
 const CYCLE_S: u64 = 11;
 
-/// Logs the time ten times a second, and saves its sum only when it is told to. It finishes in the third period.
-const JOB: &str = "import json, os, signal, sys, time
-state = json.load(open('state/s')) if os.path.exists('state/s') else {'steps': 0, 'sum': 0, 'times': []}
+/// Logs the time ten times a second, and saves its sum only when it is told to. It finishes in its third attempt.
+const JOB: &str = "import json, os, signal, time
+state = json.load(open('state/s')) if os.path.exists('state/s') else {'steps': 0, 'sum': 0, 'times': [], 'runs': 0}
+state['runs'] += 1
+end = time.time() + (1 if state['runs'] >= 3 else 600)
 stop = []
 signal.signal(signal.SIGUSR1, lambda *_: stop.append(1))
-while not stop and time.time() < int(sys.argv[1]):
+while not stop and time.time() < end:
     state['steps'] += 1
     state['sum'] += state['steps']
     state['times'].append(time.time())
@@ -40,10 +42,9 @@ fn a_job_goes_on_from_its_checkpoint_in_each_period_and_runs_in_no_other_time() 
     cluster.laptop.shell("ann").write_file("job.py", JOB);
     // More than three, because a busy machine may start the job late.
     let starts: Vec<_> = (0..20).map(|number| now_s() + 4 + number * CYCLE_S).collect();
-    cluster.laptop.shell("ann").out(&format!(
-        "headroom run --queue -n nights --checkpoint state --signal USR1 -o result --upload job.py python3 job.py {}",
-        starts[2] + OPEN_S / 2
-    ));
+    cluster.laptop.shell("ann").out(
+        "headroom run --queue -n nights --checkpoint state --signal USR1 -o result --upload job.py python3 job.py",
+    );
     cluster
         .laptop
         .shell("ann")
@@ -64,7 +65,7 @@ fn a_job_goes_on_from_its_checkpoint_in_each_period_and_runs_in_no_other_time() 
     };
     let mut periods: Vec<_> = result["times"].as_array().unwrap().iter().map(period_of).collect();
     periods.dedup();
-    assert!(periods.len() >= 2, "{periods:?}");
+    assert!(periods.len() >= 3, "{periods:?}");
     ann.out("headroom inspect nights | grep 'lending hours end'");
 }
 
