@@ -223,6 +223,8 @@ containers_are_bounded_too() {
     systemctl --quiet unmask docker.socket docker containerd
     systemctl start docker
     import_busybox
+    # The agent has to find this disk by itself.
+    sed -i 's|"/scratch", ||' /etc/headroom/agent.toml
     restart_agent
     lend filler -m 64MiB --docker busybox -- sh -c 'sleep 9004; fallocate -l 3850M /file; sleep 900'
     eventually pid_of 9004
@@ -242,6 +244,7 @@ a_disk_can_vanish() {
     echo 1 > "/sys/block/${SCRATCH#/dev/}/device/device/remove"
     eventually not says "on disk ${SCRATCH#/dev/}" h lending
     eventually says 'ok     disk limits' h doctor
+    umount --lazy /scratch
 }
 
 # The checks of what a job shares with its owner.
@@ -274,9 +277,12 @@ ports_stay_the_owners() {
     eventually says 'owner needs port 8081' h why first
 
     step '  a job that leaks sockets leaves ephemeral ports'
+    # Its socket would count too.
+    h kill --grace 0s retrying
     lend sockets -m 128MiB -- bash -c 'ulimit -n hard; exec python3 -c "$0"' \
         "$(hoarding 'socket.socket(type=socket.SOCK_DGRAM)); held[-1].bind(("", 0)')"
-    TIMEOUT_S=300 eventually says 'got 14116' h logs sockets
+    TIMEOUT_S=300 eventually says got h logs sockets
+    equal "$(h logs sockets)" 'got 14116'
     python3 -c 'import socket; socket.socket(type=socket.SOCK_DGRAM).connect(("127.0.0.1", 53))'
 }
 
