@@ -58,6 +58,16 @@ impl Machine {
     pub const fn shell(&self, user: &'static str) -> Shell<'_> {
         Shell { machine: self, user }
     }
+
+    /// Makes this a server on which neither is installed.
+    pub fn hide_java_and_python(&self) {
+        self.shell("root").out(
+            "for dir in /usr/lib/jvm /usr/lib/python3*; do [ ! -d $dir ] || mount -t tmpfs -o ro hidden $dir; done
+             : > /tmp/not-installed
+             for file in $(find /usr/bin /usr/local/bin -type f -name 'python3*'); do mount --bind /tmp/not-installed $file; done
+             if java -version || python3 -V; then exit 1; fi",
+        );
+    }
 }
 
 fn mount_all(workspace: &Workspace, binds: &[(PathBuf, PathBuf)]) {
