@@ -429,6 +429,7 @@ impl Link {
             Down::Launch(_)
             | Down::DeleteSandboxes(_)
             | Down::UploadFiles(_)
+            | Down::CopyImage(_)
             | Down::AskDocker(_)
             | Down::OpenExec(_)
             | Down::Peers(_)

@@ -324,6 +324,7 @@ fn live_task(
     v1::TaskRecord {
         task_id: task.id.clone(),
         index,
+        rank: None,
         service: text(task.position.map(|position| &spec.task(position).service.name)),
         state: state_of(task.state).into(),
         attempts,

@@ -515,6 +515,7 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         is_launched: header.is_gang_launched,
         with_hostfile: gang.with_hostfile,
         with_pmi: gang.with_pmi,
+        ..v1::JobGang::default()
     });
     let described = v1::Job {
         tasks: spec.tasks.iter().map(task_out).collect(),

@@ -114,6 +114,7 @@ pub(super) async fn restart(
         only_failed: args.failed,
         names,
         specification,
+        image_login: String::new(),
     };
     let retried = client.jobs().retry_job(request).await;
     let retried = retried

@@ -465,7 +465,7 @@ pub mod container {
 }
 /// The root directory of an isolated task (docs/guides/images.md). It needs neither Docker nor the right to use that.
 /// The task runs as a user of its node, whichever user the image names.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SandboxImage {
     /// \[<http://\]\[REGISTRY/\]NAME\[:TAG\]\[@sha256:HEX\],> or the URI of an input file that is an archive of `docker save` or in
     /// OCI layout. When a job is submitted, the allocator adds the digest that the tag has then.
@@ -487,6 +487,22 @@ pub struct SandboxImage {
     /// isolated without an image too: it needs a DirectoryAccess.grant there.
     #[prost(string, repeated, tag = "6")]
     pub directories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What the task also sees at other paths, at most 64. Each source must be open to the task without its image.
+    #[prost(message, repeated, tag = "7")]
+    pub mounts: ::prost::alloc::vec::Vec<ImageMount>,
+    /// The names of variables of the task that yield to the image's.
+    #[prost(string, repeated, tag = "8")]
+    pub default_variables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A file or directory of the node in a SandboxImage. Both paths are absolute.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImageMount {
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub read_only: bool,
 }
 /// A container that the node's Docker daemon runs inside a cgroup of the agent (docs/guides/docker.md).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1274,6 +1290,9 @@ pub struct TaskInfo {
     /// A node that isolates lent tasks does so even if the launcher is a user of that machine.
     #[prost(bool, tag = "43")]
     pub accepts_isolation: bool,
+    /// It can start processes in other images, through the socket that HEADROOM_CONTAINER_SOCKET names.
+    #[prost(bool, tag = "44")]
+    pub starts_containers: bool,
     /// Only for executors and their tasks, if a Mesos framework launched them.
     #[prost(message, optional, tag = "30")]
     pub mesos: ::core::option::Option<Mesos>,
@@ -1288,7 +1307,7 @@ pub struct Warning {
     pub lead_ms: u64,
 }
 /// What a node needs to know of the job that a task belongs to.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobContext {
     #[prost(uint64, tag = "1")]
     pub number: u64,
@@ -1307,6 +1326,12 @@ pub struct JobContext {
     /// As in Checkpointing. The node creates it before the task starts.
     #[prost(string, tag = "6")]
     pub checkpoint_directory: ::prost::alloc::string::String,
+    /// The addresses of its gang's nodes, by their names. They replace what the node's /etc/hosts says of these.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub hosts: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// A server for MPICH's process management interface, which runs beside a task and for as long as that does. After
 /// MPI_Abort the task fails with the exit code of the abort.
@@ -3681,6 +3706,9 @@ pub struct Hello {
     /// The agent runs tasks in a SandboxImage, and answers ResolveImage.
     #[prost(bool, tag = "20")]
     pub runs_images: bool,
+    /// The architecture of the images that it runs, such as `amd64`. Empty: it does not answer CopyImage.
+    #[prost(string, tag = "21")]
+    pub image_architecture: ::prost::alloc::string::String,
 }
 /// A signal that the agent cannot measure, with the reason.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4102,7 +4130,7 @@ pub struct FileEntry {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -4150,6 +4178,8 @@ pub mod allocator_message {
         ResolveImage(super::ResolveImage),
         #[prost(message, tag = "31")]
         DeleteSandboxes(super::DeleteSandboxes),
+        #[prost(message, tag = "32")]
+        CopyImage(super::CopyImage),
     }
 }
 /// Their job was deleted. An agent that misses this keeps them until they expire.
@@ -4161,7 +4191,7 @@ pub struct DeleteSandboxes {
     pub framework_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Has the node ask a registry for the digest of a tag. The answer is a FileChunk with an encoded ResolvedImage.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResolveImage {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
@@ -4178,6 +4208,79 @@ pub struct ResolvedImage {
     pub problem: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
     pub is_temporary: bool,
+    /// The node has not reached the registry, or does not trust it.
+    #[prost(bool, tag = "4")]
+    pub is_unreachable: bool,
+    /// How long the registry wants to be left alone.
+    #[prost(uint64, tag = "5")]
+    pub retry_after_ms: u64,
+    /// The problem is the store's, so nodes can still pull from the registry.
+    #[prost(bool, tag = "6")]
+    pub is_store_problem: bool,
+    /// After CopyImage: the hashes of all files of the store that the image consists of.
+    #[prost(string, repeated, tag = "7")]
+    pub blobs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Has the node send those manifests, configurations and layers from a registry to the store that this lacks. The answer
+/// is a FileChunk with an encoded ResolvedImage. If the stream breaks, it stops.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyImage {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub request_id: u64,
+    /// With a digest.
+    #[prost(message, optional, tag = "3")]
+    pub image: ::core::option::Option<SandboxImage>,
+    /// As in Hello. Those that the image does not have are left out.
+    #[prost(string, repeated, tag = "4")]
+    pub architectures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in UploadFiles.
+    #[prost(bytes = "vec", tag = "5")]
+    pub ticket: ::prost::alloc::vec::Vec<u8>,
+    /// The part of the files' IDs before their hashes.
+    #[prost(string, tag = "6")]
+    pub owner_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AwaitImageRequest {
+    /// Those of the task.
+    #[prost(string, tag = "1")]
+    pub framework_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub image: ::core::option::Option<SandboxImage>,
+    #[prost(string, tag = "5")]
+    pub agent_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitImageResponse {
+    /// Those of the image, once it is known which one a tag means.
+    #[prost(string, tag = "1")]
+    pub sha256: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub owner_key: ::prost::alloc::string::String,
+    /// For the task's owner.
+    #[prost(string, tag = "6")]
+    pub warning: ::prost::alloc::string::String,
+    #[prost(oneof = "await_image_response::State", tags = "3, 4, 5")]
+    pub state: ::core::option::Option<await_image_response::State>,
+}
+/// Nested message and enum types in `AwaitImageResponse`.
+pub mod await_image_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum State {
+        #[prost(message, tag = "3")]
+        Copying(super::PullProgress),
+        /// The store has all of it.
+        #[prost(bool, tag = "4")]
+        IsStored(bool),
+        #[prost(message, tag = "5")]
+        Failure(super::ResolvedImage),
+    }
 }
 /// The answer is a FileChunk with an encoded DirectoryAccess.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4955,6 +5058,300 @@ pub mod agent_link_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Generated client implementations.
+pub mod node_images_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The images that the store keeps for nodes (docs/reference/images.md).
+    #[derive(Debug, Clone)]
+    pub struct NodeImagesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> NodeImagesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> NodeImagesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            NodeImagesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Has the image of a task copied into the store, unless it is there. It answers within seconds, and the caller asks
+        /// again until the answer has an outcome.
+        pub async fn await_image(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitImageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::SmallCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/headroom.v1.NodeImages/AwaitImage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("headroom.v1.NodeImages", "AwaitImage"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod node_images_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with NodeImagesServer.
+    #[async_trait]
+    pub trait NodeImages: std::marker::Send + std::marker::Sync + 'static {
+        /// Has the image of a task copied into the store, unless it is there. It answers within seconds, and the caller asks
+        /// again until the answer has an outcome.
+        async fn await_image(
+            &self,
+            request: tonic::Request<super::AwaitImageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitImageResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The images that the store keeps for nodes (docs/reference/images.md).
+    #[derive(Debug)]
+    pub struct NodeImagesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> NodeImagesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for NodeImagesServer<T>
+    where
+        T: NodeImages,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/headroom.v1.NodeImages/AwaitImage" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitImageSvc<T: NodeImages>(pub Arc<T>);
+                    impl<
+                        T: NodeImages,
+                    > tonic::server::UnaryService<super::AwaitImageRequest>
+                    for AwaitImageSvc<T> {
+                        type Response = super::AwaitImageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitImageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as NodeImages>::await_image(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitImageSvc(inner);
+                        let codec = crate::codec::SmallCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for NodeImagesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "headroom.v1.NodeImages";
+    impl<T> tonic::server::NamedService for NodeImagesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FrameworkInfo {
     /// Empty on the first subscription. Later, the ID from Subscribed: the framework keeps its tasks,
@@ -5103,7 +5500,7 @@ pub struct Job {
     pub inputs_from: ::prost::alloc::vec::Vec<u64>,
 }
 /// All tasks need the same. Each gets the variables of `headroom gang`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobGang {
     #[prost(message, optional, tag = "1")]
     pub terms: ::core::option::Option<Gang>,
@@ -5121,6 +5518,13 @@ pub struct JobGang {
     /// Each task gets PMI_PORT and PMI_ID, and rank 0's node serves them. That takes one more port for each task.
     #[prost(bool, tag = "6")]
     pub with_pmi: bool,
+    /// Not 0: the job is an array, and each of its indices is a gang of so many tasks. Rank 0 has the ID of the array's
+    /// task, and the others have a dot and their rank behind that.
+    #[prost(uint32, tag = "7")]
+    pub ranks_per_index: u32,
+    /// What each rank requests in place of `wanted.resources`, the largest first. Needs `terms.per_agent` 1.
+    #[prost(message, repeated, tag = "8")]
+    pub rank_resources: ::prost::alloc::vec::Vec<Resources>,
 }
 /// By `number`, or else by `framework_id`, or else by `name`, as in JobSelector.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12078,6 +12482,9 @@ pub struct TaskRecord {
     /// earlier runs of a scheduled task. Together they have at most 1,000 outputs.
     #[prost(message, repeated, tag = "13")]
     pub results: ::prost::alloc::vec::Vec<TaskResults>,
+    /// In an array of gangs.
+    #[prost(uint32, optional, tag = "14")]
+    pub rank: ::core::option::Option<u32>,
 }
 /// What one attempt has left.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12356,6 +12763,9 @@ pub struct RetryJobRequest {
     /// all later starts. With it and `only_failed`, a live job need not have a failed task.
     #[prost(message, optional, tag = "4")]
     pub specification: ::core::option::Option<FrameworkInfo>,
+    /// Not empty: replaces SandboxImage.login, if the caller has submitted the job.
+    #[prost(string, tag = "5")]
+    pub image_login: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteJobRequest {
@@ -12447,6 +12857,9 @@ pub struct ListJobNodesResponse {
     /// The longest run time that the limits allow the caller in `role`. Unset: any.
     #[prost(uint64, optional, tag = "7")]
     pub max_time_ms: ::core::option::Option<u64>,
+    /// Whether this allocator knows JobGang.ranks_per_index and JobGang.rank_resources.
+    #[prost(bool, tag = "8")]
+    pub has_gang_layouts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {
@@ -12479,6 +12892,9 @@ pub struct JobNode {
     /// In the order of the request.
     #[prost(message, repeated, tag = "10")]
     pub other_directories: ::prost::alloc::vec::Vec<DirectoryAccess>,
+    /// What it lends now, including what lent tasks hold.
+    #[prost(message, optional, tag = "11")]
+    pub lendable: ::core::option::Option<Resources>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

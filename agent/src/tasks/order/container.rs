@@ -12,6 +12,7 @@ pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
         force_pull,
         is_unified,
         directories,
+        ..
     } = image;
     let directories = directories.into_iter().map(Into::into).collect();
     ImageSpec {

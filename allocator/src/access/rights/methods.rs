@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 85] = [
+const METHODS: [(&str, Need); 86] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -81,6 +81,7 @@ const METHODS: [(&str, Need); 85] = [
     ("Inputs/CopyFile", OTHER),
     ("Inputs/GetInput", Need::Link),
     ("Inputs/ListInputs", Need::Link),
+    ("NodeImages/AwaitImage", Need::Link),
     ("Jobs/SubmitJob", Need::Ownership),
     ("Jobs/GetJob", Need::Nothing),
     ("Jobs/ListJobs", Need::Nothing),

@@ -51,6 +51,7 @@ fn nodes(state: &State) -> Vec<(AgentId, v1::JobNode)> {
             attributes: agent.node.attributes.clone().into_iter().collect(),
             total: Some(amounts_out(agent.total.amounts)),
             max_lent: Some(amounts_out(state.max_lent(agent))),
+            lendable: Some(amounts_out(agent.lendable)),
             lends_only: agent.lends_only,
             held_cpus: agent.held.amounts.cpus() + agent.lent.cpus(),
             directory: None,
@@ -117,6 +118,7 @@ impl JobService {
             role,
             is_lent_default,
             reserves_numbers: true,
+            has_gang_layouts: false,
             only_lends,
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })

@@ -29,7 +29,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 10;
+pub const FORMAT: u64 = 11;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -51,12 +51,19 @@ impl Version {
     const CLOSED: Self = Self { format: FORMAT, needs: 5 };
     /// Allocators up to format 6 cannot read the records of jobs. Those up to 8 would delete their stored results.
     const WITH_JOBS: Self = Self { format: FORMAT, needs: 9 };
+    /// Allocators up to format 10 would take an array of gangs for one gang.
+    const WITH_GANG_ARRAYS: Self = Self { format: FORMAT, needs: 11 };
 
     /// What a registry has to say from now on, if these records are in it.
     #[must_use]
     pub fn with(self, records: &[Record]) -> Self {
         records.iter().fold(self, |version, record| match record {
             Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
+            Record::Job(key, Some(json))
+                if key.starts_with("job/") && json.contains(r#""is_gang_array":true"#) =>
+            {
+                version.max(Self::WITH_GANG_ARRAYS)
+            }
             // Format 6 stored a job as a string.
             Record::Job(key, Some(json)) if key.starts_with("job/") && json.starts_with('{') => {
                 version.max(Self::WITH_JOBS)
