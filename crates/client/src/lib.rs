@@ -4,6 +4,7 @@
 
 mod backoff;
 mod client;
+pub mod directories;
 pub mod discovery;
 mod error;
 pub mod exit_code;

@@ -1,15 +1,12 @@
 //! The directories that a job needs on its node: its working directory, its submitter's home, and those of its files.
-//! A marker file in each proves to a node that it has the same directory, and that the submitter may write there.
 
 use crate::spec::{Bytes, JobSpec};
-use headroom_proto::{jobs::MARKER_PREFIX, v1::ClientDirectory};
+use headroom_client::directories::{self, Marker};
 use headroom_server::isolation_hint::names_this_machine;
 use std::{
     env, fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
-use uuid::Uuid;
 
 /// What a job needs of its node, besides resources.
 #[derive(Debug, Default)]
@@ -26,8 +23,8 @@ pub(crate) struct Needs {
 
 impl Needs {
     pub(crate) fn of(spec: &JobSpec) -> Self {
-        let home = env::home_dir().filter(|home| home.is_absolute() && home.parent().is_some());
-        let real_home = home.as_ref().and_then(|home| home.canonicalize().ok());
+        let home = directories::home();
+        let real_home = home.as_ref().and_then(|home| fs::canonicalize(home).ok());
         let is_in_home =
             |path: &Path| real_home.as_ref().is_some_and(|home| path.starts_with(home));
         let dir_of = |pattern: &String| {
@@ -56,7 +53,7 @@ impl Needs {
         let text = |path: PathBuf| path.into_os_string().into_string().ok();
         Self {
             directory: spec.directory.clone(),
-            home: home.filter(|_| real_home.is_some()).and_then(text),
+            home,
             depends_on_home,
             output_dirs: dirs.into_iter().filter_map(text).collect(),
             calls_back_to: nix::unistd::gethostname()
@@ -71,32 +68,5 @@ impl Needs {
         let home = self.home.iter().map(|home| Marker::new(home, true));
         let others = self.output_dirs.iter().map(|dir| Marker::new(dir, false));
         [Marker::new(&self.directory, false)].into_iter().chain(home).chain(others).collect()
-    }
-}
-
-/// An empty file, until this is dropped. A directory that is read-only gets none.
-pub(crate) struct Marker(pub(crate) ClientDirectory);
-
-impl Marker {
-    fn new(path: &str, is_home: bool) -> Self {
-        let name = format!("{MARKER_PREFIX}{}", Uuid::new_v4().simple());
-        let marker =
-            fs::File::create_new(Path::new(path).join(&name)).map(|_| name).unwrap_or_default();
-        let inode = fs::metadata(path).map_or(0, |found| found.ino());
-        Self(ClientDirectory {
-            path: path.to_owned(),
-            marker,
-            inode,
-            is_home,
-            proof: String::new(),
-        })
-    }
-}
-
-impl Drop for Marker {
-    fn drop(&mut self) {
-        if !self.0.marker.is_empty() {
-            let _ = fs::remove_file(Path::new(&self.0.path).join(&self.0.marker));
-        }
     }
 }
