@@ -1,5 +1,5 @@
 //! Runs Apache Spark 4, which has forgotten Mesos, with Headroom's own cluster manager for it
-//! (`spark/`). `cargo xtask test spark4` installs Spark, builds the plug-in and runs these tests.
+//! (`integrations/spark`), set up by hand. `cargo xtask test spark4` installs both and runs these tests.
 
 use headroom_tests::{Cluster, Settings, Spark, can_run, source};
 
@@ -31,5 +31,46 @@ fn spark4_allocates_executors_for_a_join() {
     let join = spark.submit(&cluster, &settings, &[&source("spark/sql.py")]);
     let done = spark.passes(&cluster, join);
     assert!(done.out.contains("are right"), "{done:?}");
+    cluster.wait_until_empty();
+}
+
+#[test]
+#[ignore = "cargo xtask test spark4"]
+fn spark4_authenticates_its_executors() {
+    if !can_run() {
+        return;
+    }
+    let spark = Spark::find();
+    let cluster = Cluster::up(&Settings::quick().agent("cpus = 4.0\n"));
+    let settings = [
+        "spark.authenticate=true",
+        "spark.authenticate.secret=of-this-test",
+        "spark.executor.instances=2",
+    ];
+    let shuffle = spark.submit(&cluster, &settings, &[&source("spark/shuffle.py")]);
+    let done = spark.passes(&cluster, shuffle);
+    assert!(done.out.contains("2 executors have shuffled"), "{done:?}");
+    cluster.wait_until_empty();
+}
+
+#[test]
+#[ignore = "cargo xtask test spark4"]
+fn spark4_fails_if_no_executor_starts_before_its_first_action() {
+    if !can_run() {
+        return;
+    }
+    let spark = Spark::find();
+    let cluster = Cluster::up(&Settings::quick());
+    let late = cluster.workspace.write(
+        "late.py",
+        "import pyspark, time\n\
+         context = pyspark.SparkContext()\n\
+         while not context._jsc.sc().isStopped():\n    time.sleep(0.1)\n\
+         context.parallelize([1]).count()\n",
+    );
+    let settings = ["spark.headroom.executor.home=/no/spark"];
+    let done = spark.submit(&cluster, &settings, &[&late.to_string_lossy()]).done();
+    let has_cause = done.err.contains("headroom: 10 executors failed in a row");
+    assert!(done.code != 0 && has_cause, "{done:?}");
     cluster.wait_until_empty();
 }

@@ -23,6 +23,8 @@ const SPARK_4: &str = "\
 pyspark==4.3.0 --hash=sha256:e8c517948eff7088a7aa07449aa8eafa4a15a8d50319de2525a6fd26622476c6
 py4j==0.10.9.9 --hash=sha256:c7c26e4158defb37b0bb124933163641a2ff6e3a3913f7811b0ddbe07ed61533
 ";
+/// Each with its directory.
+const SPARKS: [(&str, &str); 2] = [("spark", SPARK), ("spark4", SPARK_4)];
 const FLINK: &str = "\
 apache-flink-libraries==1.13.6 --hash=sha256:2834e022cd64864d570021562aaf84412c69ca34f6731c17453e04bba3db3efc
 apache-flink==1.13.6 --hash=sha256:2fe887ec30c988164aca6e16cab4c96dce0f616ceded9ee399dd196dd4d28b02
@@ -35,6 +37,9 @@ pub(crate) fn run(word: &str) -> Result<bool> {
         "spark" => &[("spark", ""), ("spark_faults", ""), ("docs", "spark")],
         _ if word.starts_with("flink") => &[("flink", word)],
         _ if word.starts_with("spark4") => &[("spark4", word)],
+        _ if word.starts_with("spark_shuffles") => {
+            return run_submit_with(&SPARKS[..1], word).map(|()| true);
+        }
         _ if word.starts_with("spark_") => &[("spark", word)],
         _ => return Ok(false),
     };
@@ -53,6 +58,25 @@ pub(crate) fn run(word: &str) -> Result<bool> {
     Ok(true)
 }
 
+/// `cargo xtask test spark-submit`: `tests/tests/product/spark_submit.rs`.
+pub(super) fn run_submit() -> Result<()> {
+    run_submit_with(&SPARKS, "")
+}
+
+fn run_submit_with(sparks: &[(&str, &str)], filter: &str) -> Result<()> {
+    for (name, packages) in sparks {
+        let variables = [("HEADROOM_SPARK", install_spark(name, packages)?)];
+        ignored_tests::run("spark_submit", filter, 1, &variables)?;
+    }
+    Ok(())
+}
+
+/// `cargo xtask test spark-speed`: `tests/tests/product/spark_speed.rs`.
+pub(super) fn run_speed() -> Result<()> {
+    let variables = [("HEADROOM_SPARK", install_spark("spark4", SPARK_4)?)];
+    ignored_tests::run("spark_speed", "", 1, &variables)
+}
+
 /// Installs what the tests need. Returns the variables that lead them there.
 pub(crate) fn install(tests: &str) -> Result<Vec<(&'static str, PathBuf)>> {
     install_with(tests, libmesos::build_for_tests)
@@ -65,7 +89,7 @@ fn install_with(
     if tests == "spark4" {
         let spark = install_spark("spark4", SPARK_4)?;
         let home = spark_home(&spark)?;
-        fs::copy(spark_jar::build(&home)?, home.join("jars/headroom-spark.jar"))?;
+        fs::copy(spark_jar::prebuilt(), home.join("jars/headroom-spark.jar"))?;
         return Ok(vec![("HEADROOM_SPARK", spark)]);
     }
     let spark = install_spark("spark", SPARK)?;

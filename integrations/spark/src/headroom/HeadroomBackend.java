@@ -1,207 +1,175 @@
 package headroom;
 
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.node.ObjectNode;
-import java.util.Map;
-import java.util.Set;
-import java.util.TreeMap;
-import java.util.TreeSet;
-import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.spark.SparkContext;
 import org.apache.spark.resource.ResourceProfile;
+import org.apache.spark.rpc.RpcAddress;
 import org.apache.spark.scheduler.ExecutorProcessLost;
+import org.apache.spark.scheduler.SparkListener;
+import org.apache.spark.scheduler.SparkListenerExecutorAdded;
 import org.apache.spark.scheduler.TaskSchedulerImpl;
 import org.apache.spark.scheduler.cluster.CoarseGrainedSchedulerBackend;
 import org.apache.spark.scheduler.cluster.SchedulerBackendUtils;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import scala.Option;
-import scala.collection.immutable.Seq;
 import scala.concurrent.Future;
-import scala.jdk.javaapi.CollectionConverters;
 
-/** Runs each executor of an application as a task of Headroom. */
-final class HeadroomBackend extends CoarseGrainedSchedulerBackend {
-    private static final int EXECUTORS_DEFAULT = 2;
-    private static final long REGISTRATION_PATIENCE_S = 60;
-    /** Until the next REVIVE. */
-    private static final double REFUSE_S = 3_600;
+/**
+ * Tells a launcher what Spark wants, and Spark what has become of its executors. It uses only what Spark 3.5 with Scala
+ * 2.12 and Spark 4 with Scala 2.13 have in common.
+ */
+final class HeadroomBackend extends CoarseGrainedSchedulerBackend implements Launcher.Listener {
+    private static final Logger LOG = LoggerFactory.getLogger(HeadroomBackend.class);
+    private static final int DEFAULT_EXECUTORS = 2;
     /** So many executors in a row may fail before the application does. */
-    private static final int FAILURES_MAX = 10;
-    private static final Set<String> ENDS = Set.of(
-        "TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_ERROR", "TASK_LOST", "TASK_DROPPED",
-        "TASK_GONE", "TASK_GONE_BY_OPERATOR", "TASK_UNREACHABLE", "TASK_UNKNOWN");
-    /** Ends for which the application is not to blame. */
-    private static final Set<String> INNOCENT = Set.of(
-        "REASON_CONTAINER_PREEMPTED", "REASON_AGENT_DRAINING", "REASON_AGENT_REMOVED",
-        "REASON_AGENT_REMOVED_BY_OPERATOR", "REASON_INVALID_OFFERS", "REASON_RECONCILIATION");
+    private static final int MAX_FAILURES = 10;
+    /** How long the tasks of a disconnected executor wait for the cause. */
+    private static final long EXIT_TIMEOUT_S = 30;
 
+    private final SparkContext context;
     private final TaskSchedulerImpl scheduler;
-    private final ExecutorTask task;
-    private final SchedulerApi api;
-    private final String address;
-    private final CountDownLatch registered = new CountDownLatch(1);
-    /** Agents of the launched executors, by the executor's id. */
-    private final Map<String, JsonNode> executors = new TreeMap<>();
-    /** Launched executors that Spark has killed. It gives them no more work. */
-    private final Set<String> killed = new TreeSet<>();
-    private int wanted;
-    private int launched;
-    private int failures;
-    private volatile String applicationId;
-    private volatile String error;
+    private final Launcher launcher;
+    private final int initialExecutors;
+    private final AtomicInteger failures = new AtomicInteger();
+    private final AtomicBoolean isStopping = new AtomicBoolean();
 
-    HeadroomBackend(TaskSchedulerImpl scheduler, SparkContext context, String address) {
+    /** @param addresses of the allocators; empty for those of the user's sign-in */
+    HeadroomBackend(TaskSchedulerImpl scheduler, SparkContext context, String addresses) {
         super(scheduler, context.env().rpcEnv());
+        this.context = context;
         this.scheduler = scheduler;
-        this.address = address;
-        this.task = new ExecutorTask(context);
-        this.api = new SchedulerApi(
-            address, new SignIn(context.conf()), task.framework(), this::receive);
-        this.wanted =
-            SchedulerBackendUtils.getInitialTargetExecutorNumber(conf(), EXECUTORS_DEFAULT);
+        // Executors of one node may not see each other's files.
+        conf().setIfMissing("spark.shuffle.readHostLocalDisk", "false");
+        // Each preemption can cost a stage one attempt, and Spark's default is 4.
+        conf().setIfMissing("spark.stage.maxConsecutiveAttempts", "20");
+        ExecutorSpec spec = new ExecutorSpec(context);
+        int executors = DEFAULT_EXECUTORS;
+        if (addresses.isEmpty()) {
+            this.launcher = new ExecutorJobs(spec, this);
+            executors = Math.max(1, conf().getInt("spark.cores.max", executors * spec.cores) / spec.cores);
+        } else {
+            this.launcher = new ExecutorTasks(spec, this, addresses);
+        }
+        this.initialExecutors = SchedulerBackendUtils.getInitialTargetExecutorNumber(conf(), executors);
     }
 
     @Override
     public void start() {
         super.start();
-        api.start();
-        try {
-            if (!registered.await(REGISTRATION_PATIENCE_S, TimeUnit.SECONDS)) {
-                error = "no allocator takes the application: " + api.fault();
+        context.addSparkListener(new SparkListener() {
+            @Override
+            public void onExecutorAdded(SparkListenerExecutorAdded added) {
+                failures.set(0);
+                launcher.registered(added.executorId());
             }
-        } catch (InterruptedException interrupted) {
-            Thread.currentThread().interrupt();
-        }
-        if (error != null) {
+        });
+        try {
+            launcher.start(initialExecutors);
+        } catch (IllegalStateException error) {
             stop();
-            throw new IllegalStateException("Headroom: " + error);
+            throw error;
         }
     }
 
     @Override
     public void stop() {
-        super.stop();
-        api.stop();
+        isStopping.set(true);
+        try {
+            super.stop();
+        } finally {
+            launcher.stop();
+        }
     }
 
     @Override
     public String applicationId() {
-        return applicationId != null ? applicationId : super.applicationId();
+        String id = launcher.applicationId();
+        return id != null ? id : super.applicationId();
     }
 
     /** Dynamic allocation says how many executors it wants in all. */
     @Override
-    public synchronized Future<Object> doRequestTotalExecutors(
-        scala.collection.immutable.Map<ResourceProfile, Object> totals) {
+    public Future<Object> doRequestTotalExecutors(scala.collection.immutable.Map<ResourceProfile, Object> totals) {
         int total = 0;
-        for (Object one : CollectionConverters.asJava(totals).values()) {
-            total += (Integer) one;
+        for (var counts = totals.valuesIterator(); counts.hasNext();) {
+            total += (Integer) counts.next();
         }
-        boolean more = total > wanted;
-        wanted = total;
-        if (more) {
-            api.call(SchedulerApi.type("REVIVE"));
+        launcher.request(total);
+        return Future.successful(true);
+    }
+
+    /** Overrides Spark's method with Scala 2.12. */
+    public Future<Object> doKillExecutors(scala.collection.Seq<String> ids) {
+        for (var all = ids.iterator(); all.hasNext();) {
+            launcher.kill(all.next());
         }
         return Future.successful(true);
+    }
+
+    /** Overrides it with Scala 2.13. */
+    public Future<Object> doKillExecutors(scala.collection.immutable.Seq<String> ids) {
+        return doKillExecutors((scala.collection.Seq<String>) ids);
     }
 
     @Override
-    public synchronized Future<Object> doKillExecutors(Seq<String> ids) {
-        for (String id : CollectionConverters.asJava(ids)) {
-            if (executors.containsKey(id)) {
-                killed.add(id);
-                kill(id);
+    public DriverEndpoint createDriverEndpoint() {
+        return new DriverEndpoint() {
+            /** Spark would blame the executor's tasks at once. Only its exit tells whether it was preempted. */
+            @Override
+            public void onDisconnected(RpcAddress address) {
+                Option<String> id = addressToExecutorId().get(address);
+                if (id.isDefined() && disableExecutor(id.get())) {
+                    CompletableFuture.delayedExecutor(EXIT_TIMEOUT_S, TimeUnit.SECONDS)
+                        .execute(() -> abandon(id.get()));
+                }
             }
-        }
-        return Future.successful(true);
+        };
     }
 
-    private void kill(String id) {
-        ObjectNode kill = SchedulerApi.type("KILL");
-        kill.putObject("kill").putObject("task_id").put("value", id);
-        api.call(kill);
-    }
-
-    private synchronized void receive(JsonNode event) {
-        switch (event.path("type").asText()) {
-            case "SUBSCRIBED" -> subscribed(event.path("subscribed"));
-            case "OFFERS" -> event.path("offers").path("offers").forEach(this::offered);
-            case "UPDATE" -> updated(event.path("update").path("status"));
-            case "ERROR" -> fail(event.path("error").path("message").asText());
-            default -> { }
+    /** Its node or the allocator is away, which is not the application's doing. */
+    private void abandon(String id) {
+        if (!isStopping.get() && getExecutorIds().contains(id)) {
+            launcher.kill(id);
+            remove(id, "it has disconnected, and its node has not reported why", false);
         }
     }
 
-    private void subscribed(JsonNode subscribed) {
-        applicationId = subscribed.path("framework_id").path("value").asText();
-        registered.countDown();
-        // After a loss of the connection: what became of the executors meanwhile?
-        if (!executors.isEmpty()) {
-            ObjectNode reconcile = SchedulerApi.type("RECONCILE");
-            var tasks = reconcile.putObject("reconcile").putArray("tasks");
-            executors.forEach((id, agent) -> {
-                ObjectNode one = tasks.addObject();
-                one.putObject("task_id").put("value", id);
-                one.set("agent_id", agent);
-            });
-            api.call(reconcile);
-        }
-        // The call may have been lost with the connection.
-        killed.forEach(this::kill);
+    private void remove(String id, String message, boolean hasFailed) {
+        removeExecutor(id, new ExecutorProcessLost(message, Option.empty(), hasFailed));
     }
 
-    private void fail(String message) {
-        error = message;
-        if (registered.getCount() > 0) {
-            registered.countDown();
-        } else {
-            scheduler.error("Headroom: " + message);
-        }
-    }
-
-    private void offered(JsonNode offer) {
-        ObjectNode accept = SchedulerApi.type("ACCEPT");
-        ObjectNode body = accept.putObject("accept");
-        body.putArray("offer_ids").add(offer.path("id"));
-        body.putObject("filters").put("refuse_seconds", REFUSE_S);
-        ObjectNode launch = SchedulerApi.JSON.createObjectNode().put("type", "LAUNCH");
-        var tasks = launch.putObject("launch").putArray("task_infos");
-        Offered offered = new Offered(offer);
-        while (executors.size() < wanted && offered.has(task)) {
-            String id = Integer.toString(++launched);
-            tasks.add(task.on(offered, id, applicationId));
-            executors.put(id, offer.path("agent_id"));
-        }
-        if (!tasks.isEmpty()) {
-            body.putArray("operations").add(launch);
-        }
-        api.call(accept);
-    }
-
-    private void updated(JsonNode status) {
-        String id = status.path("task_id").path("value").asText();
-        if (status.has("uuid")) {
-            ObjectNode acknowledge = SchedulerApi.type("ACKNOWLEDGE");
-            ObjectNode body = acknowledge.putObject("acknowledge");
-            for (String field : new String[] {"agent_id", "task_id", "uuid"}) {
-                body.set(field, status.path(field));
-            }
-            api.call(acknowledge);
-        }
-        String state = status.path("state").asText();
-        if (!ENDS.contains(state) || executors.remove(id) == null) {
+    @Override
+    public void exited(String id, String message, boolean hasFailed) {
+        if (isStopping.get()) {
             return;
         }
-        killed.remove(id);
-        boolean failed = !INNOCENT.contains(status.path("reason").asText())
-            && !state.equals("TASK_FINISHED") && !state.equals("TASK_KILLED");
-        String reason = state + " " + status.path("message").asText();
-        removeExecutor(id, new ExecutorProcessLost(reason, Option.empty(), failed));
-        failures = failed ? failures + 1 : 0;
-        if (failures == FAILURES_MAX) {
-            fail(FAILURES_MAX + " executors failed in a row, the last one with " + reason);
-        } else if (executors.size() < wanted) {
-            api.call(SchedulerApi.type("REVIVE"));
+        LOG.warn("Executor {} is gone: {}", id, message);
+        remove(id, message, hasFailed);
+        if (hasFailed && failures.incrementAndGet() == MAX_FAILURES) {
+            fail(MAX_FAILURES + " executors failed in a row, the last one with " + message);
         }
+    }
+
+    /** Fails the running jobs and stops the context, so that later ones fail too. */
+    @Override
+    public void fail(String message) {
+        if (isStopping.getAndSet(true)) {
+            return;
+        }
+        LOG.error("Headroom: {}", message);
+        // The application's own stack traces would bury the cause.
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> System.err.println("headroom: " + message)));
+        SchedulerApi.daemon(() -> {
+            try {
+                scheduler.error("Headroom: " + message);
+            } catch (Exception noJobRuns) {
+                LOG.debug("no job was running", noJobRuns);
+            }
+            context.stop();
+        }).start();
     }
 }

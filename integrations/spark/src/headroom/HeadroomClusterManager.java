@@ -7,8 +7,8 @@ import org.apache.spark.scheduler.TaskScheduler;
 import org.apache.spark.scheduler.TaskSchedulerImpl;
 
 /**
- * Makes {@code spark+headroom://HOST:PORT} a master of Spark. spark-submit accepts only masters that
- * begin with a word it knows, and {@code spark} is one.
+ * Makes {@code spark+headroom://HOST:PORT} a master of Spark, and {@code spark+headroom://} for a user who is signed in.
+ * spark-submit accepts only masters that begin with a word it knows, and {@code spark} is one.
  */
 public final class HeadroomClusterManager implements ExternalClusterManager {
     private static final String SCHEME = "spark+headroom://";

@@ -14,8 +14,8 @@ final class Offered {
         this.resources = offer.path("resources").deepCopy();
     }
 
-    boolean has(ExecutorTask task) {
-        return amount("cpus") >= task.cores && amount("mem") >= task.memoryMib;
+    boolean has(ExecutorSpec spec) {
+        return amount("cpus") >= spec.cores && amount("mem") >= spec.memoryMib;
     }
 
     private double amount(String name) {

@@ -100,7 +100,7 @@ final class SchedulerApi {
         return JSON.createObjectNode().put("type", type);
     }
 
-    private static Thread daemon(Runnable task) {
+    static Thread daemon(Runnable task) {
         Thread thread = new Thread(task, "headroom");
         thread.setDaemon(true);
         return thread;

@@ -1,0 +1,28 @@
+package headroom;
+
+import java.security.SecureRandom;
+import java.util.Base64;
+
+/**
+ * Sets defaults before Spark starts, if {@code headroom spark-submit} loads the plug-in as a Java agent. Spark reads
+ * system properties first, so all of the user's settings count more.
+ */
+public final class Agent {
+    private static final int SECRET_BYTES = 32;
+
+    private Agent() { }
+
+    public static void premain(String arguments) {
+        // Made here, it is on no command line and in no file. Spark hides it in its UI and event log because of its name.
+        byte[] secret = new byte[SECRET_BYTES];
+        new SecureRandom().nextBytes(secret);
+        setDefault("spark.authenticate", "true");
+        setDefault("spark.authenticate.secret", Base64.getEncoder().encodeToString(secret));
+        // The UI asks nobody who they are.
+        setDefault("spark.ui.killEnabled", "false");
+    }
+
+    private static void setDefault(String name, String value) {
+        System.getProperties().putIfAbsent(name, value);
+    }
+}
