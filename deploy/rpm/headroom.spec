@@ -65,6 +65,7 @@ fi
 %dir /etc/headroom
 %config(noreplace) /etc/headroom/*.toml
 /usr/bin/headroom*
+/usr/lib/headroom
 /usr/lib/systemd/system/headroom-*.service
 /usr/lib/sysusers.d/headroom.conf
 /usr/share/bash-completion/completions/headroom

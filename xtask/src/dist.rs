@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     architecture::Architecture,
-    python_client, shipped,
+    libmesos, python_client, shipped,
     system::{self, Tool},
     workspace,
 };
@@ -52,14 +52,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let native = arguments.binary.clone().map_or_else(|| build(Architecture::HOST), Ok)?;
     let mut binaries = vec![(Architecture::HOST, native.clone())];
     binaries.extend(other.zip(other.map(build).transpose()?));
+    let is_quick = arguments.binary.is_some();
+    let library = |architecture| libmesos::build_for(architecture, arguments.debug || is_quick);
+    let libraries: Result<Vec<_>> = binaries.iter().map(|(it, _)| library(*it)).collect();
+    let libraries = libraries?;
 
     for dir in [directory(), archives::staging()] {
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
     }
-    for (architecture, binary) in binaries {
-        let packer = Packer { architecture, is_quick: arguments.binary.is_some() };
-        tree::make(&binary, &native.canonicalize()?, &packer.tree())?;
+    for ((architecture, binary), library) in binaries.into_iter().zip(libraries) {
+        let packer = Packer { architecture, is_quick };
+        tree::make(&binary, &library, &native.canonicalize()?, &packer.tree())?;
         packer.archive(&directory())?;
         packer.deb(&directory())?;
         packer.rpm(&directory(), 1)?;

@@ -8,14 +8,24 @@ use object::{
     elf::DT_NEEDED,
 };
 
-use crate::workspace;
+use crate::{architecture::Architecture, shipped, workspace};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {}
 
 /// What the library may need: glibc's own parts and libgcc_s. Frameworks load it on machines that
 /// have little else.
-const NEEDED: [&str; 4] = ["libc.so.6", "libm.so.6", "ld-linux-x86-64.so.2", "libgcc_s.so.1"];
+const NEEDED: [&str; 9] = [
+    "ld-linux-aarch64.so.1",
+    "ld-linux-x86-64.so.2",
+    "libc.so.6",
+    "libdl.so.2",
+    "libgcc_s.so.1",
+    "libm.so.6",
+    "libpthread.so.0",
+    "librt.so.1",
+    "libutil.so.1",
+];
 
 pub(crate) fn run(_: &Arguments) -> Result<()> {
     let library = build()?;
@@ -27,6 +37,14 @@ pub(crate) fn run(_: &Arguments) -> Result<()> {
 /// Builds the library as users get it, and returns its path.
 pub(crate) fn build() -> Result<PathBuf> {
     build_with(&["--release"], "release")
+}
+
+/// For the packages: it runs with an old glibc.
+pub(crate) fn build_for(architecture: Architecture, is_debug: bool) -> Result<PathBuf> {
+    let targets = ["--package=headroom-libmesos", "--lib"];
+    let library = shipped::build_file(architecture, &targets, "libmesos.so", is_debug)?;
+    check(&fs::read(&library).with_context(|| format!("{}", library.display()))?)?;
+    Ok(library)
 }
 
 /// With the profile of the binaries that the tests start, which shares most of its dependencies with them.

@@ -26,15 +26,25 @@ pub(crate) fn build_for(
     binary: &str,
     is_debug: bool,
 ) -> Result<PathBuf> {
+    build_file(architecture, &["--bin", binary], binary, is_debug)
+}
+
+/// `targets`: cargo's flags that select what has this file name.
+pub(crate) fn build_file(
+    architecture: Architecture,
+    targets: &[&str],
+    name: &str,
+    is_debug: bool,
+) -> Result<PathBuf> {
     let mut cargo = cargo("zigbuild", architecture)?;
-    cargo.args(["--bin", binary]).args((!is_debug).then_some("--release"));
+    cargo.args(targets).args((!is_debug).then_some("--release"));
     ensure!(
         cargo.status().context("cannot run cargo")?.success(),
-        "{binary} does not build for {}",
+        "{name} does not build for {}",
         architecture.name
     );
     let profile = if is_debug { "debug" } else { "release" };
-    let file = workspace::target().join(architecture.rust_target()).join(profile).join(binary);
+    let file = workspace::target().join(architecture.rust_target()).join(profile).join(name);
     check(&file)?;
     Ok(file)
 }

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-use crate::{toolchain::output, workspace};
+use crate::{spark_jar, toolchain::output, workspace};
 
 /// Names that earlier releases had for `headroom agent` and `headroom allocator`.
 const LINKS: [&str; 2] = ["headroom-agent", "headroom-allocator"];
@@ -35,12 +35,14 @@ const PRINTED: [(&[&str], &str); 4] = [
 ];
 
 /// Fills `root`. `native` is a build of the same sources that runs on this machine.
-pub(super) fn make(program: &Path, native: &Path, root: &Path) -> Result<()> {
+pub(super) fn make(program: &Path, libmesos: &Path, native: &Path, root: &Path) -> Result<()> {
     let installed = root.join("usr/bin/headroom");
     copy(program, &installed, 0o755)?;
     for link in LINKS {
         symlink("headroom", installed.with_file_name(link))?;
     }
+    copy(libmesos, &root.join("usr/lib/headroom/libmesos.so"), 0o644)?;
+    copy(&spark_jar::prebuilt(), &root.join("usr/share/headroom/headroom-spark.jar"), 0o644)?;
     let deploy = workspace::root().join("deploy");
     for (file, place) in DEPLOYED {
         copy(&deploy.join(file), &root.join(place), 0o644)?;

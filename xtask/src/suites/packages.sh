@@ -21,6 +21,12 @@ into=(env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root "HEADROOM_CGROUP_PARE
 inside() { "${into[@]}" "$@"; }
 say() { echo "packages: $*"; }
 daemons=()
+# Under this prefix, the plug-in for Spark is there, and libmesos.so finds all that it needs in this old system.
+has_java_parts() {
+    inside test -s "$1/share/headroom/headroom-spark.jar"
+    inside ldd -r "$1/lib/headroom/libmesos.so" > "$work/ldd" 2>&1
+    if grep -E 'not found|undefined symbol' "$work/ldd"; then exit 1; fi
+}
 ready() {
     local deadline=$((SECONDS + 60))
     until inside "$1" status --json 2> /dev/null | grep -q '"hostname":"[^"]*","connected":true'; do
@@ -54,6 +60,7 @@ ready /empty/headroom/bin/headroom
 [[ $(inside /empty/headroom/bin/headroom run -- echo hello) == hello ]]
 echo "that took $((SECONDS - begin)) s"
 stop
+has_java_parts /empty/headroom
 inside rm -r /empty/headroom /var/lib/headroom
 
 say "a fresh machine runs its first task"
@@ -62,6 +69,7 @@ inside dpkg -i /headroom.deb
 start
 [[ $(inside headroom run -- echo hello) == hello ]]
 echo "that took $((SECONDS - begin)) s"
+has_java_parts /usr
 inside headroom-agent --version
 inside headroom-allocator --version
 
@@ -97,6 +105,7 @@ rpm() { inside rpm --nodeps "$@"; }
 say "the .rpm creates its user and runs a task"
 inside userdel headroom-allocator
 rpm --install /earlier.rpm
+has_java_parts /usr
 inside getent passwd headroom-allocator
 start
 [[ $(inside setpriv --reuid 65534 --regid 65534 --clear-groups env HOME=/ headroom run -- id -un) == nobody ]]
