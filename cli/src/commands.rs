@@ -5,8 +5,8 @@ use clap::Subcommand;
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
     inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
-    owners, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, top,
-    up, usage, wait, why, yarn,
+    owners, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, spark,
+    top, up, usage, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -80,6 +80,7 @@ pub(crate) enum Command {
     Registry(registry::RegistryArgs),
     Yarn(yarn::YarnArgs),
     Slurm(slurm::SlurmArgs),
+    SparkSubmit(spark::SparkSubmitArgs),
     Simulate(simulate::SimulateArgs),
     Completions(completions::CompletionsArgs),
     /// Print the manual page
@@ -90,6 +91,9 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) const fn has_exit_code_of_task(&self) -> bool {
-        matches!(self, Self::Run(_) | Self::Gang(_) | Self::Wait(_) | Self::Exec(_))
+        matches!(
+            self,
+            Self::Run(_) | Self::Gang(_) | Self::Wait(_) | Self::Exec(_) | Self::SparkSubmit(_)
+        )
     }
 }

@@ -95,6 +95,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("frameworks", "List frameworks"),
             ("teardown", "Remove a framework and kill its tasks"),
             ("slurm", "Install Slurm's commands, for Dask, Nextflow and Snakemake"),
+            ("spark-submit", "Run a Spark application"),
             ("yarn", "Run Hadoop YARN on the cluster"),
         ],
     ),

@@ -66,6 +66,7 @@ mod sign_in;
 mod signals;
 mod simulate;
 mod slurm;
+mod spark;
 mod state;
 mod state_dirs;
 mod status;
@@ -143,7 +144,7 @@ fn main() -> ExitCode {
         return puller::run();
     }
     let arguments: Vec<_> = env::args_os().collect();
-    if let Some(code) = slurm::run_command(&arguments) {
+    if let Some(code) = slurm::run_command(&arguments).or_else(|| spark::run_internal(&arguments)) {
         return code.into();
     }
     completions::answer();
@@ -168,6 +169,7 @@ fn main() -> ExitCode {
     let has_task = match &cli.command {
         Command::Run(args) => args.mode() == Mode::Foreground,
         Command::Gang(args) => args.mode() == Mode::Foreground,
+        Command::SparkSubmit(args) => args.runs_driver_as_job(),
         _ => false,
     };
     // Before the async runtime and its threads, too.
@@ -237,6 +239,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
     match &mut command {
         Command::Run(args) => return run::run(args, address, output).await,
         Command::Gang(args) => return gang::gang(args, address, output).await,
+        Command::SparkSubmit(args) => return spark::submit(args, address, output).await,
         Command::Up(args) => return up::up(args, output).await.map(|()| exit::OK),
         Command::Proxy(args) => {
             return proxy::proxy(args, address, output).await.map(|()| exit::OK);
@@ -325,6 +328,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         | Command::Manual
         | Command::Simulate(_)
         | Command::Slurm(_)
+        | Command::SparkSubmit(_)
         | Command::Version => {}
     }
     Ok(exit::OK)

@@ -24,6 +24,7 @@ mod slow_link;
 mod small_disk;
 mod small_ensemble;
 mod spark;
+mod spark_user;
 mod yarn;
 mod zookeeper;
 
@@ -54,6 +55,7 @@ pub use registry::Registry;
 pub use small_disk::SmallDisk;
 pub use small_ensemble::SmallEnsemble;
 pub use spark::Spark;
+pub use spark_user::SparkUser;
 pub use wait::{LONG, wait_for, wait_or, wait_until};
 pub use workspace::Workspace;
 pub use yarn::{Yarn, has_spark, parts, succeeded};

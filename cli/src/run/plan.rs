@@ -72,7 +72,7 @@ pub(crate) struct Plan {
     /// What the folders of `--dir` leave out.
     omissions: Vec<String>,
     reads_input: bool,
-    pub(super) task: TaskInfo,
+    pub(crate) task: TaskInfo,
 }
 
 impl Plan {
@@ -111,7 +111,7 @@ impl Plan {
 
     /// Has the allocator keep the task's files. The sandboxes of a repeated task keep only what it has changed, and its
     /// results.
-    pub(super) async fn store_inputs(
+    pub(crate) async fn store_inputs(
         &mut self,
         client: &Client,
         output: Output,
@@ -282,7 +282,7 @@ impl Plan {
         self.task.command.as_ref().map_or(&[], |command| &command.argv)
     }
 
-    pub(super) fn submission(&self) -> SubmitJobRequest {
+    pub(crate) fn submission(&self) -> SubmitJobRequest {
         let (name, resources) = (self.task_id.clone(), Some(self.wanted.clone()));
         let wanted = Some(Wanted { name, resources, ports: self.ports, ..Wanted::default() });
         let tasks = vec![JobTask { task: Some(self.task.clone()), wanted, ..self.policy.clone() }];
@@ -349,7 +349,7 @@ pub(super) fn named_after(args: &TaskArgs) -> &str {
 }
 
 /// Creates a name from the program's name and a random number, such as `sleep-3f9a01`.
-pub(super) fn invent_name(program: &str) -> String {
+pub(crate) fn invent_name(program: &str) -> String {
     const LONGEST: usize = 40;
     let stem = Path::new(program).file_name().map(|n| n.to_string_lossy().into_owned());
     let stem: String = stem

@@ -46,7 +46,7 @@ const OF_USERS: [&str; 5] = [
 ];
 const NOBODY: u32 = 65_534;
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 41;
+const NOT_RUN: usize = 42;
 
 #[derive(Debug)]
 struct Block {

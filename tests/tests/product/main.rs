@@ -64,6 +64,8 @@ mod soak;
 mod spark;
 mod spark4;
 mod spark_faults;
+mod spark_speed;
+mod spark_submit;
 mod standbys;
 mod surface;
 mod task_exit;

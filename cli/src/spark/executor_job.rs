@@ -1,0 +1,119 @@
+//! Follows the job of one executor, and decides who is to blame for its end.
+
+use std::time::Duration;
+
+use headroom_proto::v1::{
+    GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, Reason, TaskAttempt,
+};
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use super::executor::CANNOT_START;
+use crate::client::Client;
+use crate::job_client;
+
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// How many of a failed executor's last lines are in its message.
+const MAX_LOG_LINES: usize = 3;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It was preempted, lost or cancelled, or has finished.
+    Cluster,
+    Application,
+    /// This node, or the image, lacks something that every executor needs.
+    Setup {
+        hostname: String,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Exit {
+    pub(super) cause: Cause,
+    pub(super) message: String,
+}
+
+/// Holds the job's lease until it has finished, across restarts of the allocator.
+pub(super) async fn follow(client: Client, job: JobRecord) -> Exit {
+    let selector = job_client::exactly(job.number, job.submitted_ms);
+    loop {
+        match watch(&client, selector.clone()).await {
+            Ok(Some(finished)) => return describe(&client, &finished).await,
+            Err(status) if status.code() == Code::NotFound => {
+                return Exit {
+                    cause: Cause::Cluster,
+                    message: format!("job {} is gone", job.name),
+                };
+            }
+            // A stream that breaks may have any code.
+            Ok(None) | Err(_) => sleep(RECONNECT_PAUSE).await,
+        }
+    }
+}
+
+async fn watch(client: &Client, job: JobSelector) -> Result<Option<JobRecord>, Status> {
+    let request = GetJobRequest { job: Some(job), attach: true, with_specification: false };
+    let mut updates = client.jobs().watch_job(request).await?.into_inner();
+    while let Some(update) = updates.message().await? {
+        if let Some(job) = update.job.filter(|job| job.state().is_final()) {
+            return Ok(Some(job));
+        }
+    }
+    Ok(None)
+}
+
+async fn describe(client: &Client, job: &JobRecord) -> Exit {
+    let result = job.result.clone().unwrap_or_default();
+    let attempt = result.attempt.as_deref().cloned().unwrap_or_default();
+    let cause = cause(job.state(), &attempt);
+    let mut message = format!("job {} {}", job.name, job.state().word());
+    if !attempt.hostname.is_empty() {
+        message += &format!(" on {}", attempt.hostname);
+    }
+    let log = if cause == Cause::Cluster { None } else { last_lines(client, &attempt).await };
+    for detail in [result.problem, attempt.message, log.unwrap_or_default()] {
+        if !detail.is_empty() {
+            message += &format!(": {detail}");
+        }
+    }
+    Exit { cause, message }
+}
+
+fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
+    match attempt.reason() {
+        _ if state != JobState::Failed => Cause::Cluster,
+        Reason::Preempted
+        | Reason::AgentDraining
+        | Reason::AgentGone
+        | Reason::AgentLost
+        | Reason::AgentRestarted
+        | Reason::KilledByOperator
+        | Reason::FrameworkRemoved
+        | Reason::MaxCompletionTime
+        | Reason::Reconciliation => Cause::Cluster,
+        _ if attempt.exit_code == Some(CANNOT_START.into()) => {
+            Cause::Setup { hostname: attempt.hostname.clone() }
+        }
+        _ => Cause::Application,
+    }
+}
+
+/// Of an executor that has failed so early that its standard error is short.
+async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
+    let request = ReadLogRequest {
+        task_id: attempt.task_id.clone(),
+        framework_id: attempt.framework_id.clone(),
+        start_id: attempt.start_id.clone(),
+        file: "stderr".to_owned(),
+        ..ReadLogRequest::default()
+    };
+    let mut operator = client.operator();
+    let log = timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner();
+    if !log.ended {
+        return Some(format!("see `headroom logs {}`", attempt.task_id));
+    }
+    let text = String::from_utf8_lossy(&log.data);
+    let lines: Vec<_> = text.lines().map(|line| line.trim_start_matches("headroom: ")).collect();
+    Some(lines[lines.len().saturating_sub(MAX_LOG_LINES)..].join("\n"))
+}

@@ -1,0 +1,250 @@
+//! `headroom spark-submit` on the reference cluster, whose nodes have neither Java nor Python.
+//! `cargo xtask test spark-submit` runs these tests with Spark 3.5 and with Spark 4.
+
+use headroom_tests::{
+    ImageRegistries, LONG, Machine, ReferenceCluster, Shell, SparkUser, Started, wait_until,
+};
+use nix::sys::signal::Signal;
+
+const SMALL: &str = SparkUser::SMALL;
+const IMAGE: &str = SparkUser::IMAGE;
+const ORDERS: u32 = 100_000;
+
+fn with_shared_home(node_count: usize) -> ReferenceCluster {
+    let ann = SparkUser::new("ann");
+    let mut cluster = ReferenceCluster::without_nodes(&ann.installed()).expect("this needs root");
+    ann.set_up(&cluster.login);
+    for node in 0..node_count {
+        cluster.nodes[node].hide_java_and_python();
+        cluster.join(node, "");
+    }
+    cluster
+}
+
+/// All but the laptop have the directory `/mnt/data`, as they would have a cluster's file system.
+fn with_images() -> (ReferenceCluster, ImageRegistries) {
+    let ann = SparkUser::new("ann");
+    let (mut cluster, registries) =
+        ImageRegistries::start(&ann.installed()).expect("this needs root and a registry");
+    ann.push_images(&cluster);
+    ann.set_up(&cluster.login);
+    ann.set_up(&cluster.laptop);
+    cluster.laptop.shell("ann").out("echo export DOCKER_CONFIG=~/login >> .profile");
+    cluster.login.shell("root").out("mkdir -m 1777 /mnt/data");
+    cluster.nodes.iter().for_each(Machine::hide_java_and_python);
+    cluster.join_both("writable_paths = ['/mnt/data']");
+    (cluster, registries)
+}
+
+fn submit(shell: Shell<'_>, arguments: &str) -> Started {
+    shell.spawn(&format!("cd project; exec headroom spark-submit {SMALL} {arguments}"))
+}
+
+#[track_caller]
+fn nothing_is_left(cluster: &ReferenceCluster) {
+    cluster
+        .login
+        .shell("ann")
+        .until("jobs=$(headroom job list --json); echo \"$jobs\"; [[ $jobs != *'\"number\"'* ]]");
+}
+
+#[track_caller]
+fn fails(cluster: &ReferenceCluster, application: Started, words: &[&str]) {
+    let done = SparkUser::finish(application);
+    // The cause is at the end, behind all stack traces.
+    let end = done.err.rsplit_once("\nheadroom: ").map_or(&*done.err, |(_, end)| end);
+    println!("{end}");
+    let has_all = words.iter().all(|word| end.contains(word));
+    assert!(
+        done.code != 0 && has_all,
+        "exit code {}, expected {words:?}\n{}{}",
+        done.code,
+        done.out,
+        done.err
+    );
+    nothing_is_left(cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn spark_shuffles_between_two_executors_of_one_node() {
+    let cluster = with_shared_home(1);
+    let done = SparkUser::succeeds(submit(cluster.login.shell("ann"), "shuffle.py"));
+    assert!(done.out.contains("2 executors have shuffled"), "{done:?}");
+    nothing_is_left(&cluster);
+}
+
+/// The application `etl.py`, which waits at each step.
+struct HeldEtl<'a> {
+    application: Started,
+    /// Its user, on a machine that has its data.
+    shell: Shell<'a>,
+    data: &'a str,
+}
+
+impl HeldEtl<'_> {
+    /// The names of the jobs that wait in a step, once there are so many.
+    fn wait_for(&mut self, step: &str, count: usize) -> Vec<String> {
+        let mut jobs = Vec::new();
+        // Pulling the image and starting Java can each take a while.
+        let began = std::time::Instant::now();
+        while jobs.len() < count {
+            let is_going = !self.application.has_ended() && began.elapsed() < 3 * LONG;
+            assert!(
+                is_going,
+                "{step}: {jobs:?}\n{}{}",
+                self.application.out(),
+                self.application.err()
+            );
+            let names = self.shell.out(&format!("sleep 0.5; ls {}/{step}", self.data));
+            jobs = names.lines().map(str::to_owned).collect();
+        }
+        jobs
+    }
+
+    fn release(&self, step: &str) {
+        self.shell.out(&format!("rm {}/hold-{step}", self.data));
+    }
+}
+
+/// One of four executors is preempted in a map task. The other three are preempted in reduce tasks, and take their
+/// shuffle files with them.
+fn survives_two_preemptions(cluster: &ReferenceCluster, from: &Machine, data: &str, flags: &str) {
+    let shell = cluster.login.shell("ann");
+    let expected = SparkUser::make_input(shell, data, ORDERS);
+    shell
+        .out(&format!("cd {data}; mkdir start map reduce events; touch hold-{{start,map,reduce}}"));
+    let application = submit(
+        from.shell("ann"),
+        &format!(
+            "{flags} --num-executors 4 --conf spark.task.maxFailures=1 --conf spark.eventLog.enabled=true \
+             --conf spark.eventLog.compress=false --conf spark.eventLog.dir={data}/events etl.py {data} result"
+        ),
+    );
+    let mut etl = HeldEtl { application, shell, data };
+    let operator = cluster.operator();
+
+    etl.wait_for("start", 1);
+    let is_driver_on_second = operator.out("headroom ps").contains("node2");
+    let busy = usize::from(!is_driver_on_second);
+    let busy_name = format!("node{}", busy + 1);
+    let spare_name = format!("node{}", 2 - busy);
+    operator.out(&format!("headroom deactivate {spare_name}"));
+    etl.release("start");
+
+    let executors = etl.wait_for("map", 4);
+    // A file with the secret is the pattern, so that it is not on this command line either.
+    let secret = format!("{data}/map/{}", executors[0]);
+    operator.out(&format!("headroom reactivate {spare_name}; headroom deactivate {busy_name}"));
+    shell.out(&format!(
+        "[ $(wc -c < {secret}) -gt 32 ]; [ -z \"$(grep -lsFf {secret} /proc/[0-9]*/cmdline)\" ]"
+    ));
+    let owner = cluster.nodes[busy].shell("root");
+    owner.out(&format!("headroom kill --local=/srv/state {}", executors[0]));
+    etl.wait_for("map", 5);
+    etl.release("map");
+
+    etl.wait_for("reduce", 4);
+    operator.out(&format!("headroom lending off --node {busy_name}"));
+    wait_until("Spark has lost them", || etl.application.err().matches(" is gone: ").count() >= 4);
+    etl.release("reduce");
+
+    let done = SparkUser::succeeds(etl.application);
+    assert_eq!(SparkUser::checksum(&done), expected);
+    let count = |text: &str| shell.out(&format!("grep -rhF '{text}' {data}/events | wc -l"));
+    assert_eq!(count(r#""Exit Caused By App":false"#), "4", "{}", done.err);
+    assert_eq!(count(r#""Exit Caused By App":true"#), "0");
+    assert_ne!(count(r#""spark.authenticate":"true""#), "0");
+    let secret = shell.out(&format!("cat {secret}"));
+    assert_eq!(count(&secret), "0");
+    assert!(!done.err.contains(&secret));
+    nothing_is_left(cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn etl_from_the_laptop_runs_in_a_private_image_through_preemptions() {
+    let (cluster, _registries) = with_images();
+    survives_two_preemptions(&cluster, &cluster.laptop, "/mnt/data", &format!("--image {IMAGE}"));
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn etl_from_the_login_machine_runs_in_the_shared_home_through_preemptions() {
+    let cluster = with_shared_home(2);
+    survives_two_preemptions(&cluster, &cluster.login, "/home/ann/project/data", "");
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn a_driver_job_works_in_the_shared_directory_and_returns_its_exit_code() {
+    let (cluster, _registries) = with_images();
+    let ann = cluster.login.shell("ann");
+    // The application is uploaded, and the module is found in the working directory.
+    ann.out("echo 'VALUE = 7' > project/helper.py");
+    ann.write_file(
+        "/tmp/app.py",
+        "import pathlib, pyspark, sys\n\
+         def write(path):\n    import helper\n    path.write_text(str(helper.VALUE))\n\
+         path = pathlib.Path(sys.argv[1]).absolute()\n\
+         pyspark.SparkContext().parallelize([path], 1).foreach(write)\n\
+         sys.exit(int(path.read_text()))\n",
+    );
+    for (flags, file) in
+        [("--deploy-mode cluster", "a"), ("--image http://allocator:5000/spark", "b")]
+    {
+        let line = format!("{flags} --num-executors 1 /tmp/app.py {file}");
+        let done = SparkUser::finish(submit(ann, &line));
+        assert_eq!(done.code, 7, "{}{}", done.out, done.err);
+        assert_eq!(ann.out(&format!("cat project/{file}")), "7");
+        nothing_is_left(&cluster);
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn a_notebook_allocates_executors_dynamically_and_leaves_none_when_it_is_killed() {
+    let cluster = with_shared_home(1);
+    let ann = cluster.login.shell("ann");
+    let mut notebook = ann.spawn(&format!(
+        "cd project; export SPARK_HOME=~/tools/spark PYTHONPATH=$(echo ~/tools/spark/python/lib/*.zip | tr ' ' :)
+         exec python3 notebook.py {SMALL} -c spark.dynamicAllocation.enabled=true \
+            -c spark.dynamicAllocation.executorIdleTimeout=1s -c spark.dynamicAllocation.shuffleTracking.enabled=true \
+            -c 'spark.executor.extraClassPath=/my classes' -c spark.executor.extraLibraryPath=/my/libraries"
+    ));
+    notebook.wait_for_output("sum 4950", 2 * LONG);
+    let out = notebook.out();
+    assert!(out.contains("paths /my classes:") && out.contains(" /my/libraries"), "{out}");
+    ann.until("headroom ps | grep executor");
+    notebook.signal(Signal::SIGKILL);
+    nothing_is_left(&cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn bad_input_fails_with_its_cause_and_leaves_no_job() {
+    let (cluster, _registries) = with_images();
+    let laptop = cluster.laptop.shell("ann");
+    let login = cluster.login.shell("ann");
+    let public = "--image http://allocator:5000";
+    let client = "--deploy-mode client";
+    for (shell, flags, words) in [
+        (laptop, format!("{public}/without-java"), &["no Java is installed here"][..]),
+        (laptop, format!("{public}/missing"), &["missing"]),
+        (laptop, format!("{public}/spark --py-files absent.py"), &["cannot send absent.py"]),
+        (laptop, "--master yarn".to_owned(), &["sets the master"]),
+        (laptop, "--deploy-mode cluster".to_owned(), &["has no jars", "--image"]),
+        (login, format!("{client} {public}/without-java"), &["on node", "no Java is installed"]),
+        (login, format!("{client} {public}/other-spark"), &["is Spark 3.5.0", "the driver runs"]),
+        (login, format!("{client} {public}/missing"), &["missing"]),
+        (
+            laptop,
+            format!("{client} {public}/spark"),
+            &["cannot be reached", "--deploy-mode cluster"],
+        ),
+        (laptop, String::new(), &["has no jars", "no node can work in /home/ann/project"]),
+    ] {
+        fails(&cluster, submit(shell, &format!("{flags} shuffle.py")), words);
+    }
+    cluster.laptop.shell("bob").fails("headroom spark-submit app.py", "no Spark is installed");
+}
