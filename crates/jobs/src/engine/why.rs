@@ -12,7 +12,7 @@ use crate::{
     task::{Outcome, Stage},
 };
 use headroom_allocator_core::{
-    command::ImageState, explain::Why, machine::State, request::Request,
+    command::ImageState, explain::Why, machine::State, request::Request, tasks::Reason,
 };
 use std::time::Duration;
 
@@ -362,9 +362,14 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
             .unwrap_or_default();
         waits(format!("{id} waits for the next time of its schedule{next}"), Vec::new())
     } else if job.is_in_backoff(now.time, position) {
-        let how =
-            job.attempts.last_of(&id).map_or_else(|| "exited".to_owned(), |last| last.describe());
-        waits(format!("{id} {how} soon after its start, and restarts after a backoff"), Vec::new())
+        let how = match job.attempts.last_of(&id) {
+            Some(last) if last.reason == Reason::LaunchFailed => {
+                format!("could not start ({})", last.message)
+            }
+            Some(last) => format!("{} soon after its start", last.describe()),
+            None => "exited soon after its start".to_owned(),
+        };
+        waits(format!("{id} {how}, and restarts after a backoff"), Vec::new())
     } else if let Some(most) = limit {
         waits(
             format!(
