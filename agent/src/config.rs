@@ -241,6 +241,14 @@ pub struct Config {
     /// Space for the unpacked images of all users, and the most for one image, in MiB; 0: the node runs none. Docker's
     /// images do not count.
     pub image_cache_mib: u64,
+    /// A mirror of Docker Hub, such as `"https://mirror.example.org"`. It gets no login, and what it lacks comes from
+    /// Docker Hub.
+    pub registry_mirror: Option<String>,
+    /// Variables for all tasks without Docker, such as `{ https_proxy = "http://proxy:3128" }`. Those of a task and of
+    /// its image come first.
+    pub task_environment: BTreeMap<String, String>,
+    /// A file with all certificate authorities that tasks without Docker should trust, also in their images.
+    pub task_ca_file: Option<PathBuf>,
     /// Space for the packages that uv, pip and conda download, for each user, in MiB; 0: no cache.
     pub package_cache_mib: u64,
     /// The agent's own log.
@@ -315,6 +323,9 @@ impl Default for Config {
             fetch_task_mib: 16_384,
             fetch_stall_s: 60,
             image_cache_mib: 32_768,
+            registry_mirror: None,
+            task_environment: BTreeMap::new(),
+            task_ca_file: None,
             package_cache_mib: 10_240,
             log: Log::default(),
             file: None,
@@ -602,6 +613,7 @@ impl Config {
             task_bytes: self.fetch_task_mib.saturating_mul(1 << 20),
             stall_ms: self.fetch_stall_s.saturating_mul(1_000),
             proxies: Proxies::of(|name| std::env::var(name).ok()),
+            registry_mirror: self.registry_mirror.clone(),
             floor_bytes: self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20)),
             ..Fetch::default()
         }

@@ -190,8 +190,13 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let outputs = meter::Outputs { reports, lending, kills };
     let mut metering = Meter::new(&config, tree, probe, outputs);
     let hello = hello(&config, mode.letter(), metering.absences());
-    let mut hello =
-        wire::Hello { address, key, runs_images: config.image_refusal().is_none(), ..hello };
+    let mut hello = wire::Hello {
+        address,
+        key,
+        runs_images: config.image_refusal().is_none(),
+        image_architecture: crate::sandbox::fetcher::image::architecture(),
+        ..hello
+    };
     // Without cgroups, one warning has said that nothing is measured.
     if own_tree.is_some() {
         for absence in &hello.absences {

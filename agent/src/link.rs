@@ -14,6 +14,7 @@ mod node_ip;
 pub mod puller;
 pub(crate) mod pulls;
 pub mod registration;
+pub mod store_relay;
 pub mod uploader;
 pub(crate) mod uploads;
 
@@ -419,6 +420,11 @@ impl Link {
                     self.members.allocators().clone(),
                     up.clone(),
                 ));
+                Ok(())
+            }
+            Down::CopyImage(order) if self.session.obeys(order.epoch) => {
+                let allocators = self.members.allocators().clone();
+                tokio::spawn(self.pulls.clone().copy(order, allocators, up.clone()));
                 Ok(())
             }
             Down::DeleteSandboxes(order) if self.session.obeys(order.epoch) => {

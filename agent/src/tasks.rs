@@ -17,6 +17,7 @@ mod legacy_updates;
 mod lent_work;
 mod local_lending;
 pub(crate) mod message;
+mod node_environment;
 pub mod order;
 pub mod order_journal;
 mod preemption;
@@ -113,6 +114,7 @@ pub struct TaskManager {
     isolation: IsolationPolicy,
     image_refusal: Option<&'static str>,
     has_package_cache: bool,
+    node_environment: node_environment::NodeEnvironment,
     /// Why the node cannot run Docker containers now.
     docker_absence: Option<tokio::sync::watch::Receiver<Option<String>>>,
     disk_space: disk_space::DiskSpace,
@@ -169,6 +171,7 @@ impl TaskManager {
             access: config.access(),
             isolation: IsolationPolicy::new(config),
             image_refusal: config.image_refusal(),
+            node_environment: node_environment::NodeEnvironment::new(config),
             has_package_cache: config.package_cache_mib > 0,
             docker_absence: None,
             disk_space: disk_space::DiskSpace::start(config, outputs.inbox.clone())?,

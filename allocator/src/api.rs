@@ -4,6 +4,7 @@ pub mod agents;
 pub(crate) mod events;
 pub mod frameworks;
 pub mod http;
+pub(crate) mod images;
 pub mod jobs;
 pub(crate) mod limits;
 pub(crate) mod members;

@@ -94,7 +94,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use headroom_agent::{
     daemon::init,
-    link::{puller, uploader},
+    link::{puller, store_relay, uploader},
     runtime::supervisor,
 };
 use headroom_client::Allocators;
@@ -139,6 +139,9 @@ fn main() -> ExitCode {
     }
     if uploader::is_uploader() {
         return uploader::run();
+    }
+    if store_relay::is_relay() {
+        return store_relay::run();
     }
     if puller::is_puller() {
         return puller::run();

@@ -2,13 +2,18 @@
 
 use crate::{
     jobs::INPUT_SCHEME,
-    v1::{Container, DockerContainer, DockerNetwork, SandboxImage, TaskInfo, container::Kind},
+    v1::{
+        Container, DockerContainer, DockerNetwork, ImageMount, SandboxImage, TaskInfo,
+        container::Kind,
+    },
 };
 use std::str::FromStr;
 use thiserror::Error;
 
 /// The names of the variables that a task has from its image, separated by commas.
 pub const IMAGE_VARIABLES: &str = "HEADROOM_IMAGE_VARIABLES";
+/// In the warning that a registry did not say what a tag means. Only the answer to the submission has it.
+pub const LAST_USED_IMAGE: &str = "is the image that you have used last";
 /// Maximum length of `NodeReport.images`.
 pub const MAX_REPORTED_IMAGES: usize = 32;
 
@@ -24,6 +29,46 @@ pub struct InvalidReference {
     problem: &'static str,
 }
 
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error(
+    "{0:?} is no mount: write SOURCE, SOURCE:TARGET or SOURCE:TARGET:ro, with whole paths and no `..`"
+)]
+pub struct InvalidMount(String);
+
+impl ImageMount {
+    /// # Errors
+    /// A path is not absolute or has `..`, or the target is the root.
+    pub fn check(&self) -> Result<(), InvalidMount> {
+        let is_whole = |path: &str| {
+            path.starts_with('/') && !path.contains('\0') && path.split('/').all(|it| it != "..")
+        };
+        let is_root = self.target.split('/').all(|step| ["", "."].contains(&step));
+        if is_whole(&self.source) && is_whole(&self.target) && !is_root {
+            return Ok(());
+        }
+        Err(InvalidMount(format!("{}:{}", self.source, self.target)))
+    }
+}
+
+impl FromStr for ImageMount {
+    type Err = InvalidMount;
+
+    fn from_str(text: &str) -> Result<Self, InvalidMount> {
+        let invalid = || InvalidMount(text.to_owned());
+        let (source, target, mode) = match text.split(':').collect::<Vec<_>>()[..] {
+            [path] => (path, path, "rw"),
+            [path, mode @ ("ro" | "rw")] => (path, path, mode),
+            [source, target] => (source, target, "rw"),
+            [source, target, mode @ ("ro" | "rw")] => (source, target, mode),
+            _ => return Err(invalid()),
+        };
+        let mount =
+            Self { source: source.to_owned(), target: target.to_owned(), read_only: mode == "ro" };
+        mount.check().map_err(|_| invalid())?;
+        Ok(mount)
+    }
+}
+
 /// An image at a registry. The parser of `oci-spec` would compile a large regular expression in every process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
@@ -33,6 +78,13 @@ pub struct Reference {
     pub tag: String,
     /// In hexadecimal.
     pub sha256: Option<String>,
+}
+
+impl Reference {
+    #[must_use]
+    pub fn is_at_docker_hub(&self) -> bool {
+        self.origin.strip_prefix("https://") == Some(HUB_API)
+    }
 }
 
 impl FromStr for Reference {

@@ -85,6 +85,7 @@ impl Config {
         self.hours()?;
         self.check_bounds()
             .and_then(|()| self.check_strict())
+            .and_then(|()| self.check_task_defaults())
             .and_then(|()| check_path_list("readable_paths", &self.readable_paths))
             .and_then(|()| check_paths(&self.hidden_paths, &self.writable_paths))
             .and_then(|()| check_access(&self.access(), &self.attributes))
@@ -125,6 +126,34 @@ impl Config {
             }
         }
         Ok(())
+    }
+
+    fn check_task_defaults(&self) -> Checked {
+        let is_url = |text: &&String| text.starts_with("https://") || text.starts_with("http://");
+        if let Some(mirror) = self.registry_mirror.as_ref().filter(|text| !is_url(text)) {
+            return Err((
+                "registry_mirror",
+                format!("{mirror:?} must begin with https:// or http://"),
+            ));
+        }
+        for (name, value) in &self.task_environment {
+            if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+                return Err((
+                    "task_environment",
+                    format!("{name:?} is no variable; write NAME = \"VALUE\""),
+                ));
+            }
+        }
+        match &self.task_ca_file {
+            Some(file) if !file.is_absolute() || !self.shows_to_tasks(file) => {
+                let reason = format!(
+                    "tasks do not see {}; name a whole path such as /etc/ssl/certs/ca-certificates.crt",
+                    file.display()
+                );
+                Err(("task_ca_file", reason))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_strict(&self) -> Checked {

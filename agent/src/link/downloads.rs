@@ -40,7 +40,8 @@ use tokio::{
 };
 use tonic::{Code, Status, transport::Channel};
 
-const MAX_REQUEST_BYTES: u64 = 256;
+/// That for another image than the container's has a login.
+const MAX_REQUEST_BYTES: u64 = 256 << 10;
 
 pub(crate) struct Downloads {
     layout: Layout,
@@ -99,13 +100,17 @@ impl Downloads {
         supervisor.write_all(answer.as_bytes()).await
     }
 
-    async fn pull(self: &Arc<Self>, container: &str) -> Result<String, StartFailure> {
+    async fn pull(self: &Arc<Self>, request: &str) -> Result<String, StartFailure> {
+        let (container, image) = request.split_once(' ').unwrap_or((request, ""));
         let launch =
             checkpoint::load::<SupervisorSpec>(&self.layout.container(container).join(SPEC_FILE));
-        let spec = launch
+        let mut spec = launch
             .map_err(|error| error.to_string())?
             .ok_or_else(|| "its container is gone".to_owned())?
             .spec;
+        if !image.is_empty() {
+            spec.image = serde_json::from_str(image).map_err(|error| error.to_string())?;
+        }
         let id = spec.image.as_ref().and_then(|image| ObjectId::of_uri(&image.reference)?.ok());
         let downloads = Arc::clone(self);
         let archive = async move {

@@ -1,5 +1,5 @@
-//! Uploaders and pullers are processes, so that each can be in a cgroup where the guard limits it like a task. A helper
-//! reads one line of JSON from standard input, and exits when the agent closes that pipe.
+//! Uploaders, pullers and relays are processes, so that each can be in a cgroup where the guard limits it like a task. A
+//! helper reads one line of JSON from standard input, and exits when the agent closes that pipe.
 
 use crate::{
     cgroup::{Class, ContainerCgroup, Tree, enter_lowest_priority},
@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, raise};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fs, io,
+    os::fd::{AsFd as _, OwnedFd},
     process::Stdio,
     sync::atomic::{AtomicU64, Ordering},
     thread,
@@ -26,6 +27,7 @@ use tracing::warn;
 /// The hidden subcommands. The IDs of their cgroups begin with them.
 pub(super) const UPLOADER: &str = "uploader";
 pub(super) const PULLER: &str = "puller";
+pub(super) const RELAY: &str = "store-relay";
 /// It also bounds the page cache that a helper takes from others.
 const MEMORY_LIMIT_BYTES: u64 = 256 << 20;
 
@@ -55,7 +57,7 @@ impl Drop for Running<'_> {
 
 /// Kills all helpers, and removes their cgroups.
 pub(crate) fn clear_all(tree: &Tree) {
-    let is_helper = |id: &&String| id.starts_with(UPLOADER) || id.starts_with(PULLER);
+    let is_helper = |id: &&String| [UPLOADER, PULLER, RELAY].iter().any(|it| id.starts_with(it));
     for class in Class::ALL {
         for id in tree.ids(class).unwrap_or_default().iter().filter(is_helper) {
             let _ = tree.open_existing(class, id).and_then(|cgroup| cgroup.clear());
@@ -64,15 +66,17 @@ pub(crate) fn clear_all(tree: &Tree) {
 }
 
 impl Helpers {
+    /// `partner`: a socket to another helper, which [`partner`] returns there.
     pub(super) async fn start(
         &self,
-        workload: Workload,
+        subcommand: &str,
         class: Class,
         order: &impl Serialize,
+        partner: Option<OwnedFd>,
     ) -> io::Result<(Child, Running<'_>)> {
         /// The handles of tasks count upwards.
         static NEXT_HANDLE: AtomicU64 = AtomicU64::new(u64::MAX);
-        let subcommand = if workload == Workload::Pull { PULLER } else { UPLOADER };
+        let workload = if subcommand == UPLOADER { Workload::Upload } else { Workload::Pull };
         // The same program, though its file was replaced since.
         let mut command = Command::new("/proc/self/exe");
         command
@@ -80,8 +84,10 @@ impl Helpers {
             .arg(subcommand)
             .current_dir("/")
             .kill_on_drop(true);
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        command.stderr(partner.map_or_else(Stdio::piped, Stdio::from));
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        // The other helper notices the exit of this one only if the agent has no copy of the socket.
+        drop(command);
         let (pid, stdin) = child.id().zip(child.stdin.take()).ok_or(io::ErrorKind::BrokenPipe)?;
         let name = format!("{subcommand}-{}", uuid::Uuid::new_v4());
         let cgroup = self
@@ -95,7 +101,7 @@ impl Helpers {
             // A node may lack these controllers.
             let _ = (cgroup.set_memory_limit(MEMORY_LIMIT_BYTES), cgroup.set_cpu_weight(1.0));
             // A user chooses where a puller connects to.
-            if let Some(filter) = self.network.as_ref().filter(|_| workload == Workload::Pull) {
+            if let Some(filter) = self.network.as_ref().filter(|_| subcommand == PULLER) {
                 filter.attach(&cgroup).map_err(io::Error::other)?;
             }
             cgroup.procs_files().iter().try_for_each(|file| fs::write(file, pid.to_string()))?;
@@ -133,6 +139,11 @@ pub(super) fn read_order<T: DeserializeOwned>() -> io::Result<T> {
         enter_lowest_priority();
     }
     Ok(order)
+}
+
+/// The socket has the place of standard error, which nobody would read.
+pub(super) fn partner() -> io::Result<OwnedFd> {
+    io::stderr().as_fd().try_clone_to_owned()
 }
 
 pub(super) fn exit_with_agent(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()> {

@@ -1,49 +1,51 @@
-//! Has images pulled when supervisors ask for them, and tags resolved when the allocator does.
+//! Has images pulled when supervisors ask for them.
 //!
 //! A user has one pull at a time, so that no layer is pulled twice. It belongs to no task: it serves all that wait, and
 //! survives their preemption.
 
+mod await_image;
+mod orders;
+mod process;
+
 use crate::{
-    cgroup::Class,
     config::Config,
     link::{
         helper::Helpers,
-        puller::{Order, Report, Target},
+        puller::{Failure, Order, Origin, Target, Work},
     },
-    meter::Workload,
     runtime::{
         caches::{
             self, HeldImage,
             eviction::{self, InUse},
         },
-        containers::{ContainerSpec, ImageSpec, Layout, docker::credentials, free_and_floor},
-        supervisor::{NOBODY, TaskUser},
+        containers::{ContainerSpec, ImageSpec, Layout, free_and_floor},
+        supervisor::TaskUser,
     },
-    sandbox::fetcher::{Fetch, image::Login},
-    sys::{full_disk, mutex::lock},
+    sandbox::fetcher::Fetch,
+    sys::mutex::lock,
 };
+use await_image::Source;
 use headroom_agent_core::{
     disk_space::{MIN_FREE_BYTES, Space},
     failure::{FailureCause, StartFailure},
 };
+use headroom_client::Allocators;
 use headroom_proto::{
     images::{MAX_REPORTED_IMAGES, key_of},
     jobs::INPUT_SCHEME,
-    v1::{self as wire, agent_message::Message as Up},
+    v1 as wire,
 };
-use prost::Message as _;
+use process::{StoreAccess, failure_of, temporary};
 use std::{
     collections::BTreeMap,
-    io,
     path::PathBuf,
     sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader},
-    sync::{Semaphore, mpsc, watch},
+    sync::{Semaphore, watch},
     task::spawn_blocking,
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tracing::{info, warn};
 
@@ -52,11 +54,10 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// The next tasks of a job get the same failure for so long, and spare the registry.
 const FAILURE_KEPT_FOR: Duration = Duration::from_secs(20);
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
-/// The allocator waits a little longer.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_RESOLVERS: usize = 8;
-const MAX_REPORT_BYTES: u64 = 64 << 10;
-const MAX_MESSAGE_CHARS: usize = 600;
+const MAX_COPIERS: usize = 4;
+/// If the store fails a pull, it is asked for the image so often. The last try goes to the registry.
+const MAX_STORE_PULLS: usize = 2;
 
 /// `Ok` has a notice, or is empty.
 type Outcome = Result<String, StartFailure>;
@@ -66,7 +67,8 @@ struct PullKey {
     /// The user's images.
     dir: PathBuf,
     reference: String,
-    /// Another job may have another login.
+    /// Another job, or a retry, may have another one.
+    login: String,
     framework: String,
 }
 
@@ -89,6 +91,11 @@ pub(crate) struct Pulls {
     pulls: Mutex<BTreeMap<PullKey, Pull>>,
     cached: Mutex<Vec<wire::NodeImage>>,
     resolvers: Semaphore,
+    copiers: Semaphore,
+    /// The copies into the store that run, by the IDs of their requests.
+    copies: Mutex<BTreeMap<u64, wire::NodeImage>>,
+    /// Those of the agent's settings.
+    allocators: Option<Allocators>,
 }
 
 impl Pulls {
@@ -101,6 +108,9 @@ impl Pulls {
             pulls: Mutex::default(),
             cached: Mutex::default(),
             resolvers: Semaphore::new(MAX_RESOLVERS),
+            copiers: Semaphore::new(MAX_COPIERS),
+            copies: Mutex::default(),
+            allocators: config.allocator.clone(),
         }
     }
 
@@ -115,6 +125,7 @@ impl Pulls {
             .collect();
         // Of several entries for one image, the allocator takes the last.
         images.sort_by_key(|image| image.pull.map(|pull| pull.total_bytes));
+        images.extend(lock(&self.copies).values().cloned());
         images.extend(lock(&self.cached).iter().cloned());
         images.truncate(MAX_REPORTED_IMAGES);
         images
@@ -145,8 +156,12 @@ impl Pulls {
         let user = TaskUser::of(&spec)?;
         let dir = self.layout.images_of(&spec, user.as_ref());
         caches::make_dir_of(user.as_ref(), &dir).map_err(|error| failure_of(&error))?;
-        let key =
-            PullKey { dir, reference: image.reference.clone(), framework: spec.framework.clone() };
+        let key = PullKey {
+            dir,
+            reference: image.reference.clone(),
+            login: image.login.clone(),
+            framework: spec.framework.clone(),
+        };
         let mut outcome = {
             let mut pulls = lock(&self.pulls);
             let of_user = pulls.iter().find(|(other, _)| other.dir == key.dir);
@@ -220,123 +235,81 @@ impl Pulls {
         }
         self.list_cached();
         info!(image = key.reference, task = spec.task, "pulling an image");
+        let mut notices = Vec::new();
+        let unpacked = match archive.await? {
+            Some(path) => self.unpack(key, spec, (Origin::Archive(path), None)).await,
+            None => self.pull_through_store(key, (spec, image), &mut notices).await,
+        };
+        notices.push(unpacked.map_err(|failure| StartFailure::decode(&failure.start_failure))?);
+        notices.retain(|notice| !notice.is_empty());
+        Ok(notices.join("; "))
+    }
+
+    async fn pull_through_store(
+        &self,
+        key: &PullKey,
+        (spec, image): (&ContainerSpec, &ImageSpec),
+        notices: &mut Vec<String>,
+    ) -> Result<String, Failure> {
+        for _ in 0..MAX_STORE_PULLS {
+            let source = self.await_image(spec, image, |it| self.set_progress(key, it), notices);
+            let Source::Store { sha256, access } = source.await? else { break };
+            match self.unpack(key, spec, (Origin::Store(sha256), Some(access))).await {
+                Err(failure) if failure.is_store_problem || is_interrupted(&failure) => {}
+                unpacked => return unpacked,
+            }
+        }
+        self.unpack(key, spec, (Origin::Registry, None)).await
+    }
+
+    fn set_progress(&self, key: &PullKey, progress: wire::PullProgress) {
+        if let Some(pull) = lock(&self.pulls).get_mut(key) {
+            pull.progress = progress;
+        }
+    }
+
+    async fn unpack(
+        &self,
+        key: &PullKey,
+        spec: &ContainerSpec,
+        (origin, store): (Origin, Option<StoreAccess>),
+    ) -> Result<String, Failure> {
         let (_, floor) =
             free_and_floor(self.layout.state(), self.fetch.floor_bytes).unwrap_or_default();
+        let login = if matches!(origin, Origin::Registry) { &*key.login } else { "" };
         let target = Target {
             dir: key.dir.clone(),
             principal: spec.principal.clone(),
-            archive: archive.await?,
+            origin,
             max_bytes: self.max_bytes,
             floor: (floor.bytes.max(MIN_FREE_BYTES), floor.inodes),
         };
-        let order = Order {
-            user: spec.user.clone(),
-            target: Some(target),
-            ..self.order(&image.reference, &image.login)?
+        let order = self.order(&key.reference, login, Work::Unpack(target))?;
+        let order = Order { user: spec.user.clone(), ..order };
+        let run = || async {
+            let progress = |progress| self.set_progress(key, progress);
+            self.run(spec.class, &order, store.as_ref(), progress).await.map(|done| done.text)
         };
-        let outcome = self.run(spec.class, &order, Some(key)).await;
-        if outcome.as_ref().is_err_and(|failure| failure.cause == Some(FailureCause::NoSpace)) {
+        let outcome = run().await;
+        if outcome.as_ref().is_err_and(|failure| cause_of(failure) == Some(FailureCause::NoSpace)) {
             // A manifest does not say how much its layers unpack to.
-            let (layout, wanted) =
-                (self.layout.clone(), Space { bytes: self.max_bytes, inodes: 0 });
+            let layout = self.layout.clone();
+            let wanted = Space { bytes: self.max_bytes, inodes: 0 };
             let freed = spawn_blocking(move || eviction::free(&layout, wanted, InUse::Stays)).await;
             if freed.is_ok_and(|freed| freed.bytes > 0) {
-                return self.run(spec.class, &order, Some(key)).await;
+                return run().await;
             }
         }
         outcome
     }
+}
 
-    /// Answers the allocator. Somebody waits for that, and it is little work, so it does not count as lent.
-    pub(super) async fn resolve(
-        self: Arc<Self>,
-        request: wire::ResolveImage,
-        up: mpsc::Sender<wire::AgentMessage>,
-    ) {
-        let image = request.image.unwrap_or_default();
-        let resolving = async {
-            let _turn = self.resolvers.acquire().await;
-            self.run(Class::Guaranteed, &self.order(&image.reference, &image.login)?, None).await
-        };
-        let stalled = || {
-            format!(
-                "the registry has not answered in {} s; check that the nodes reach it",
-                RESOLVE_TIMEOUT.as_secs()
-            )
-        };
-        let answer = match timeout(RESOLVE_TIMEOUT, resolving)
-            .await
-            .unwrap_or_else(|_| Err(temporary(stalled())))
-        {
-            Ok(sha256) => wire::ResolvedImage { sha256, ..Default::default() },
-            Err(StartFailure { cause, message }) => wire::ResolvedImage {
-                problem: message,
-                is_temporary: cause.is_some(),
-                ..Default::default()
-            },
-        };
-        let chunk = wire::FileChunk {
-            request_id: request.request_id,
-            data: answer.encode_to_vec(),
-            ..Default::default()
-        };
-        let _ = up.send(wire::AgentMessage { message: Some(Up::FileChunk(chunk)) }).await;
-    }
+fn cause_of(failure: &Failure) -> Option<FailureCause> {
+    StartFailure::decode(&failure.start_failure).cause
+}
 
-    /// The operator's `docker_config` does not count: anybody could pull with it.
-    fn order(&self, reference: &str, login: &str) -> Result<Order, StartFailure> {
-        let login =
-            credentials::of_caller(reference, login, None)?.map(|it| match it.identitytoken {
-                Some(token) if !token.is_empty() => Login::RefreshToken(token),
-                _ => Login::Password {
-                    user: it.username.unwrap_or_default(),
-                    password: it.password.unwrap_or_default(),
-                },
-            });
-        Ok(Order {
-            reference: reference.to_owned(),
-            login,
-            user: Some(NOBODY.to_owned()),
-            fetch: self.fetch.clone(),
-            target: None,
-        })
-    }
-
-    async fn run(&self, class: Class, order: &Order, key: Option<&PullKey>) -> Outcome {
-        let started = self.helpers.start(Workload::Pull, class, order).await;
-        let (mut child, _running) = started.map_err(|error| failure_of(&error))?;
-        let mut reports =
-            BufReader::new(child.stdout.take().ok_or_else(|| "it has no output".to_owned())?);
-        loop {
-            let mut line = String::new();
-            let _ = (&mut reports).take(MAX_REPORT_BYTES).read_line(&mut line).await;
-            match serde_json::from_str(&line) {
-                Ok(Report::Progress { done_bytes, total_bytes }) => {
-                    if let Some(key) = key
-                        && let Some(pull) = lock(&self.pulls).get_mut(key)
-                    {
-                        pull.progress = wire::PullProgress { done_bytes, total_bytes };
-                    }
-                }
-                Ok(Report::Done(text)) => return Ok(text),
-                Ok(Report::Failed(text)) => {
-                    // Parts of it are the registry's.
-                    let StartFailure { cause, message } = StartFailure::decode(&text);
-                    let message = message
-                        .chars()
-                        .filter(|it| !it.is_control())
-                        .take(MAX_MESSAGE_CHARS)
-                        .collect();
-                    return Err(StartFailure { cause, message });
-                }
-                Err(_) => {
-                    return Err(temporary(
-                        "its process was killed, most likely for lack of memory".to_owned(),
-                    ));
-                }
-            }
-        }
-    }
+fn is_interrupted(failure: &Failure) -> bool {
+    cause_of(failure) == Some(FailureCause::InputUnavailable)
 }
 
 fn node_image(
@@ -345,15 +318,4 @@ fn node_image(
     pull: Option<wire::PullProgress>,
 ) -> Option<wire::NodeImage> {
     Some(wire::NodeImage { principal: principal.to_owned(), key: key_of(reference)?, pull })
-}
-
-const fn temporary(message: String) -> StartFailure {
-    StartFailure { cause: Some(FailureCause::InputUnavailable), message }
-}
-
-fn failure_of(error: &io::Error) -> StartFailure {
-    StartFailure {
-        cause: full_disk::cause(error),
-        message: format!("cannot start the pull: {error}"),
-    }
 }

@@ -2,8 +2,10 @@
 
 use crate::{
     cgroup::{Class, in_idle_io_class},
-    link::{helper::Helpers, logs, uploader},
-    meter::Workload,
+    link::{
+        helper::{Helpers, UPLOADER},
+        logs, uploader,
+    },
     runtime::containers::Layout,
     tasks,
 };
@@ -126,7 +128,7 @@ impl Uploads {
             floor_bytes: self.floor_bytes,
             files: order.encode_to_vec(),
         };
-        let (child, _running) = self.helpers.start(Workload::Upload, class, &order).await?;
+        let (child, _running) = self.helpers.start(UPLOADER, class, &order, None).await?;
         let output = child.wait_with_output().await?;
         match String::from_utf8_lossy(&output.stderr).lines().last() {
             _ if output.status.success() => Ok(wire::UploadReport::decode(&*output.stdout)?),

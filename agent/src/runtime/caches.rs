@@ -85,13 +85,11 @@ pub(crate) fn add_package_cache(layout: &Layout, spec: &mut ContainerSpec) {
     let owner = format!("{}\0{}", spec.user.as_deref().unwrap_or_default(), spec.principal);
     let entry = layout.packages().join(ObjectId::key_of(&owner));
     for (name, dir) in PACKAGE_VARIABLES {
-        spec.env
-            .entry(name.to_owned())
-            .or_insert_with(|| entry.join(CONTENT).join(dir).display().to_string());
+        spec.set_default(name, entry.join(CONTENT).join(dir).display().to_string());
     }
     if spec.isolation.is_some() {
         // Its cache is another mount than its sandbox, and uv would warn of that each time.
-        spec.env.entry("UV_LINK_MODE".to_owned()).or_insert_with(|| "copy".to_owned());
+        spec.set_default("UV_LINK_MODE", "copy");
     }
     spec.package_cache = Some(entry);
 }

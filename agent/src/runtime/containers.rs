@@ -35,6 +35,7 @@ pub(crate) use disk::{
 pub use disk::{MIN_FREE_INODES, can_keep_results, free_for_launch};
 pub use error::ContainerError;
 pub use headroom_agent_core::disk_space::{MIN_FREE_BYTES, OVER_REQUEST};
+pub(crate) use image::DRIVER_LIBRARIES;
 pub use isolation::{Isolation, local_proof};
 pub(crate) use isolation::{IsolationPolicy, is_this_machine, private_dir};
 pub use launch::Containerizer;
@@ -47,7 +48,7 @@ pub(crate) use process::age_of;
 pub use remover::Remover;
 pub(crate) use results::{WORKING_DIR_ATTRIBUTE, is_output};
 pub use spec::{
-    Command, ContainerSpec, ImageSpec, JobOfTask, PmiService, SpecError, SupervisorCgroup,
-    SupervisorSpec,
+    Command, ContainerSpec, ImageMount, ImageSpec, JobOfTask, PmiService, SpecError,
+    SupervisorCgroup, SupervisorSpec,
 };
 pub use volume::{VolumeSpec, destroy as destroy_volume};

@@ -31,7 +31,7 @@ use std::{
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
 /// How long a supervisor waits for an agent.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(900);
-/// Begins the request for the image of the container whose ID follows.
+/// Begins the request for the image of the container whose ID follows. After a space, JSON may name another one.
 pub(crate) const IMAGE_OF: &str = "image-of:";
 /// Begins the answer if the file is there; a notice may follow. Any other answer is a [`StartFailure`].
 pub(crate) const DONE: &str = "done";

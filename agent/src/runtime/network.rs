@@ -9,13 +9,12 @@
 //! | Docker creates a network meanwhile | it is open until the next agent replaces the programs |
 
 mod rules;
-mod subnet;
 #[cfg(test)]
 pub(crate) mod testbed;
 #[cfg(test)]
 mod tests;
 
-pub use subnet::Subnet;
+pub use crate::sys::subnet::Subnet;
 
 use crate::{
     cgroup::{Class, Controller, Group, Tree},

@@ -21,8 +21,10 @@ pub(crate) mod exec_helper;
 mod exit;
 mod fetch;
 mod handle;
+mod hosts;
 mod hours_end;
 mod identity;
+mod image_mounts;
 mod isolation;
 mod mounts;
 mod orphans;
@@ -33,6 +35,7 @@ mod processes;
 mod signals;
 mod spawner;
 mod start;
+mod subcontainer;
 mod user;
 mod watch;
 

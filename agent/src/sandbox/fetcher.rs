@@ -58,6 +58,9 @@ pub struct Fetch {
     /// The node's proxies.
     #[serde(default)]
     pub proxies: Proxies,
+    /// The origin of a mirror of Docker Hub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registry_mirror: Option<String>,
     /// The operator's floor of free space, if it is not the default.
     #[serde(default)]
     pub floor_bytes: Option<u64>,
@@ -76,6 +79,7 @@ impl Default for Fetch {
             task_bytes: 16 << 30,
             stall_ms: 60_000,
             proxies,
+            registry_mirror: None,
             floor_bytes,
             present,
         }

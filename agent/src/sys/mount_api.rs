@@ -6,6 +6,8 @@ use std::path::Path;
 use nix::NixPath as _;
 use nix::errno::Errno;
 use nix::fcntl::AT_FDCWD;
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
 
 /// From linux/mount.h.
 const OPEN_TREE_CLONE: libc::c_int = 1;
@@ -56,6 +58,18 @@ pub(crate) fn attach_at(tree: &OwnedFd, dir: impl AsFd, path: &Path) -> Result<(
 /// Makes a mount read-only, and with `is_recursive` all below it.
 pub(crate) fn set_read_only(mount: impl AsFd, is_recursive: bool) -> Result<(), Errno> {
     set_attributes(mount, [MOUNT_ATTR_RDONLY, 0, 0, 0], is_recursive)
+}
+
+/// No later mount arrives below it.
+pub(crate) fn set_private(mount: impl AsFd) -> Result<(), Errno> {
+    set_attributes(mount, [0, 0, libc::MS_PRIVATE, 0], true)
+}
+
+/// Moves this process into a mount namespace of its own. Mounts go on to arrive there, and none leaves.
+pub(crate) fn unshare_mounts() -> Result<(), Errno> {
+    const NONE: Option<&str> = None;
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)
 }
 
 pub(crate) fn set_writable(mount: impl AsFd) -> Result<(), Errno> {

@@ -1,6 +1,7 @@
 //! The node's GPUs: NVIDIA's management library (NVML) names them, and tasks get whole ones or share
 //! one.
 
+pub(super) mod driver;
 mod health;
 mod usage;
 

@@ -25,14 +25,10 @@ pub(super) fn add(spec: &mut ContainerSpec, secret: &str, allocators: &Allocator
     }
     let user = spec.user.clone().unwrap_or_else(|| users::name_of(geteuid().as_raw()));
     let threads = spec.limit_cpus.unwrap_or(spec.request_cpus).ceil().max(1.0).to_string();
-    let defaults = [
-        ("USER", &*user),
-        ("LOGNAME", &user),
-        ("LANG", "C.UTF-8"),
-        ("PYTHONUNBUFFERED", "1"),
-        ("OMP_NUM_THREADS", &threads),
-    ];
-    for (name, value) in defaults {
-        env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    for name in ["USER", "LOGNAME"] {
+        env.entry(name.to_owned()).or_insert_with(|| user.clone());
     }
+    spec.set_default("LANG", "C.UTF-8");
+    spec.set_default("PYTHONUNBUFFERED", "1");
+    spec.set_default("OMP_NUM_THREADS", threads);
 }

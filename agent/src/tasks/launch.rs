@@ -12,7 +12,7 @@ use crate::{
     sys::full_disk,
     tasks::{
         executors::{ExecutorSession, TOKEN_VARIABLE, decode},
-        gpus::GpuRequest,
+        gpus::{self, GpuRequest},
         order,
     },
 };
@@ -173,6 +173,7 @@ impl TaskManager {
         let secret = launch.info.job.as_ref().map(|job| job.secret.clone()).unwrap_or_default();
         let accepts_isolation = launch.info.accepts_isolation;
         let mut spec = order::spec(launch, task, agent_id, pids_limit).map_err(failed)?;
+        self.node_environment.add_to(&mut spec);
         job_environment::add(&mut spec, &secret, &self.allocators);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
@@ -188,6 +189,14 @@ impl TaskManager {
         spec.gpus = self.gpus.give(gpus, held).map_err(failed)?;
         for (name, value) in self.gpus.environment(&spec.gpus, gpus) {
             spec.env.insert(name.to_owned(), value);
+        }
+        if !spec.gpus.is_empty() && (spec.image.is_some() || spec.starts_containers) {
+            match gpus::driver::files() {
+                Ok(files) => spec.node_files.extend(files),
+                Err(error) if spec.image.is_some() => return Err(failed(error)),
+                // Most such jobs start no container.
+                Err(error) => warn!("{error}"),
+            }
         }
         // Docker limits its containers itself. Later tasks of an executor may have other GPUs.
         let is_executor = matches!(task.place, Place::Executor | Place::DefaultExecutor);

@@ -230,6 +230,8 @@ pub fn spec(
         image,
         principal: task.principal.unwrap_or_default(),
         package_cache: None,
+        node_files: Vec::new(),
+        starts_containers: task.starts_containers,
         volumes,
         mounts: task.volumes.into_iter().map(container::volume).collect(),
         gpus: Vec::new(),
@@ -242,9 +244,9 @@ pub fn spec(
 }
 
 fn job_of(job: wire::JobContext) -> JobOfTask {
-    let wire::JobContext { number, outputs, hostfile, pmi, checkpoint_directory, .. } = job;
+    let wire::JobContext { number, outputs, hostfile, pmi, checkpoint_directory, hosts, .. } = job;
     let pmi = pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids });
-    JobOfTask { number, outputs, hostfile, pmi, checkpoint_directory }
+    JobOfTask { number, outputs, hostfile, pmi, checkpoint_directory, hosts, hosts_file: None }
 }
 
 /// Neither: what a Docker image runs by itself.

@@ -121,6 +121,8 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         image: None,
         principal: String::new(),
         package_cache: None,
+        node_files: Vec::new(),
+        starts_containers: false,
         gpus: Vec::new(),
         gpu_minors: None,
         volumes: Vec::new(),

@@ -15,6 +15,7 @@ use crate::{
     access::rights::{Rights, owners::Owned},
     api::{
         agents::Directory,
+        images::Images,
         operator::OperatorService,
         store::{ChunkStream, FileStore},
     },
@@ -44,6 +45,7 @@ pub(crate) struct JobService {
     pub(crate) operator: OperatorService,
     pub(crate) store: FileStore,
     pub(crate) directory: Directory,
+    pub(crate) images: Images,
     pub(crate) cluster_key: headroom_tls::Key,
     pub(crate) slurm_partition: Option<Partition>,
     pub(crate) first_node_only_lends: bool,

@@ -1,5 +1,5 @@
-//! The store: input files, results and checkpoints of jobs, each under its hash. They are in the allocator's state
-//! directory, or in a bucket. Standbys copy the input files of a directory, and nothing else.
+//! The store: input files, images, results and checkpoints of jobs, each under its hash. They are in the allocator's
+//! state directory, or in a bucket. Standbys copy the input files and images of a directory, and nothing else.
 //!
 //! | what may fail | what follows |
 //! |---|---|
@@ -18,6 +18,7 @@
 mod busy;
 pub(crate) mod collector;
 mod health;
+mod images;
 mod index;
 mod largest_holder;
 mod maintenance;
@@ -30,6 +31,7 @@ mod read;
 pub(crate) mod service;
 pub(crate) mod standby;
 mod sweep;
+mod ticket;
 mod write;
 
 pub(crate) use health::{Health, StoreMetrics};
@@ -97,6 +99,7 @@ pub(crate) struct FileStore {
     /// Held while the engine is told of missing files, so that it gets the newest set last.
     reporting: Arc<AsyncMutex<()>>,
     tails: read::TailCache,
+    manifests: images::ManifestCache,
     /// What standbys were last asked to return.
     wanted_back: watch::Sender<BTreeMap<ObjectId, Class>>,
     /// The sequence number of the newest input file.
@@ -157,6 +160,7 @@ impl FileStore {
             last_sweep: Arc::default(),
             reporting: Arc::default(),
             tails: read::TailCache::default(),
+            manifests: images::ManifestCache::default(),
             wanted_back: watch::Sender::default(),
             copied: watch::Sender::default(),
         })
@@ -201,13 +205,15 @@ impl FileStore {
         result.await.map_err(|error| self.failed(Medium::Bucket, &error))
     }
 
-    /// What the disk has for such files. Results leave the most, so that jobs can still be submitted and save their work.
+    /// What the disk has for such files. Results and images leave the most, so that jobs can still be submitted and
+    /// save their work.
     fn free_bytes(&self, purpose: Purpose) -> u64 {
         const KEPT_FOR_REGISTRY: u64 = 256 << 20;
         let kept_for_others = match purpose {
             Purpose::Input => 0,
             Purpose::Checkpoint => 512 << 20,
             Purpose::Result => 1 << 30,
+            Purpose::Image => 2 << 30,
         };
         let disk = nix::sys::statvfs::statvfs(&self.dir);
         let free = disk.map_or(0, |it| it.blocks_available() * it.fragment_size());

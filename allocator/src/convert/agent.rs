@@ -76,6 +76,8 @@ pub(crate) struct Introduction {
     pub(crate) probes_directories: bool,
     pub(crate) uploads_files: bool,
     pub(crate) runs_images: bool,
+    /// Empty: it copies no images into the store.
+    pub(crate) image_architecture: String,
 }
 
 pub(crate) fn hello_in(
@@ -135,6 +137,7 @@ pub(crate) fn hello_in(
         probes_directories: hello.probes_directories,
         uploads_files: hello.uploads_files,
         runs_images: hello.runs_images,
+        image_architecture: cut(hello.image_architecture),
     };
     let hostname = plain("hello.hostname", hello.hostname, MAX_NAME_BYTES)?;
     let instance = plain("hello.instance", hello.instance, MAX_NAME_BYTES)?;

@@ -9,6 +9,7 @@ use crate::{
         agents::Directory,
         events::{self, EventLog, Publisher, Webhooks},
         http::Pages,
+        images::Images,
         jobs::{JobService, later_nodes::LaterNodes},
         members,
         operator::{OperatorService, lending_report},
@@ -160,7 +161,9 @@ pub(crate) async fn lead(
         files.clone(),
     );
     let usage_sampler = operator.usage.clone();
+    let images = Images::new(driver.clone(), directory.clone(), files.clone());
     let service = JobService {
+        images: images.clone(),
         driver: driver.clone(),
         operator,
         store: files.clone(),
@@ -194,6 +197,7 @@ pub(crate) async fn lead(
     jobs.spawn(usage_sampler.run());
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(files.clone().maintain(opener));
+    jobs.spawn(images.serve());
     jobs.spawn(files.collect(directory.clone()));
     jobs.spawn(
         LaterNodes { driver: driver.clone(), agents: directory.clone(), cluster_key }.serve(),

@@ -28,7 +28,8 @@ use headroom_proto::{
         access_server::AccessServer, agent_link_server::AgentLinkServer,
         events_server::EventsServer, inputs_server::InputsServer, jobs_server::JobsServer,
         limits_server::LimitsServer, node_docker_server::NodeDockerServer,
-        operator_server::OperatorServer, scheduler_server::SchedulerServer,
+        node_images_server::NodeImagesServer, operator_server::OperatorServer,
+        scheduler_server::SchedulerServer,
     },
 };
 use std::sync::Arc;
@@ -62,6 +63,7 @@ pub(crate) async fn routes(
         .await
         .add_service(server)
         .add_service(inputs)
+        .add_service(NodeImagesServer::new(jobs.images.clone()))
         .add_service(LimitsServer::new(LimitService { driver: driver.clone() }))
         .add_service(EventsServer::new(events.clone()))
         .into_axum_router()

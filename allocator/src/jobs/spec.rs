@@ -451,7 +451,7 @@ fn deploy_out(policy: DeployPolicy) -> Option<v1::DeployPolicy> {
     })
 }
 
-pub(super) fn template(spec: &TaskSpec) -> v1::TaskInfo {
+pub(crate) fn template(spec: &TaskSpec) -> v1::TaskInfo {
     v1::TaskInfo::decode(&*spec.template.0).unwrap_or_default()
 }
 

@@ -145,7 +145,8 @@ impl<'a> Attachment<'a> {
     async fn session(&mut self, submission: &SubmitJobRequest) -> Result<RunOutcome, Break> {
         if self.job.number == 0 {
             let job = self.client.jobs().submit_job(submission.clone()).await;
-            self.job = job.map_err(|status| self.broken(submit::ACTION, &status))?.into_inner();
+            let job = job.map_err(|status| self.broken(submit::ACTION, &status))?;
+            self.job = submit::warn_of_image(job.into_inner());
             watchdog::watch(self.job.number, self.job.submitted_ms);
         }
         let job = Some(job_client::exactly(self.job.number, self.job.submitted_ms));

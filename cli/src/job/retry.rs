@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use headroom_jobs::indices::Indices;
+use headroom_proto::jobs::INPUT_SCHEME;
 use headroom_proto::v1::{
     FrameworkInfo, GetJobRequest, Job, JobKind, JobState, JobTask, RetryJobRequest, Uri,
 };
+use headroom_server::registry_login;
 use serde_json::json;
 
 use super::change::with_services;
@@ -114,7 +116,7 @@ pub(super) async fn restart(
         only_failed: args.failed,
         names,
         specification,
-        image_login: String::new(),
+        image_login: image_login(&target, client).await.unwrap_or_default(),
     };
     let retried = client.jobs().retry_job(request).await;
     let retried = retried
@@ -141,6 +143,16 @@ pub(super) async fn restart(
     )?;
     print::warn_if_it_never_starts(client, &target.job, output).await;
     Ok(())
+}
+
+/// The caller's present login for the job's image. The stored one may have expired.
+async fn image_login(target: &Target, client: &Client) -> Option<String> {
+    let request =
+        GetJobRequest { job: Some(target.selector()), with_specification: true, attach: false };
+    let job = client.jobs().get_job(request).await.ok()?.into_inner().specification?.job?;
+    let [one] = &job.tasks[..] else { return None };
+    let image = one.task.as_ref()?.image().filter(|it| !it.reference.starts_with(INPUT_SCHEME))?;
+    registry_login::for_image(&image.reference)
 }
 
 /// The job's specification with the changes.

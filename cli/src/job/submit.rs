@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headroom_proto::images::LAST_USED_IMAGE;
 use headroom_proto::v1::{EarlierJob, Job, JobRecord, JobState, SubmitJobRequest, TaskState};
 use tokio::time::sleep;
 use tonic::Code;
@@ -9,8 +10,9 @@ use tonic::Code;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup};
-use crate::output::Output;
+use crate::output::{self, Output};
 use crate::retry::RetryWindow;
+use crate::table;
 use crate::task_lookup::{self, Found};
 
 /// Pause before the next call to an allocator that is away.
@@ -27,7 +29,7 @@ pub(crate) async fn submit(
     let mut retry_window = RetryWindow::default();
     loop {
         let status = match client.jobs().submit_job(request.clone()).await {
-            Ok(job) => return Ok(job.into_inner()),
+            Ok(job) => return Ok(warn_of_image(job.into_inner())),
             Err(status) => status,
         };
         let failure = client.failure(ACTION, &status, Subject::Nothing);
@@ -37,6 +39,14 @@ pub(crate) async fn submit(
         }
         sleep(RETRY).await;
     }
+}
+
+/// Prints what only the answer to a submission says.
+pub(super) fn warn_of_image(mut job: JobRecord) -> JobRecord {
+    for warning in job.input_warnings.extract_if(.., |it| it.contains(LAST_USED_IMAGE)) {
+        output::note(format_args!("headroom: {}", table::clean(&warning)));
+    }
+    job
 }
 
 /// The jobs of `--after` and `--after-any` that have not finished.

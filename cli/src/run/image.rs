@@ -3,7 +3,7 @@
 use clap::Args;
 use headroom_proto::{
     images::{Reference, is_path},
-    v1::{Container, SandboxImage},
+    v1::{Container, ImageMount, SandboxImage},
 };
 use headroom_server::registry_login;
 use std::path::Path;
@@ -23,6 +23,12 @@ pub(super) struct ImageArgs {
     /// Run COMMAND by itself, not as the arguments of the image's entrypoint
     #[arg(long, requires = "reference")]
     no_entrypoint: bool,
+
+    /// Show a file or directory of the node in the image; can be repeated
+    ///
+    /// The task has no more rights there than without an image.
+    #[arg(long = "mount", value_name = "SOURCE[:TARGET][:ro]", requires = "reference")]
+    mounts: Vec<ImageMount>,
 }
 
 impl ImageArgs {
@@ -38,6 +44,7 @@ impl ImageArgs {
                 reference,
                 login,
                 replaces_entrypoint: self.no_entrypoint,
+                mounts: self.mounts.clone(),
                 ..SandboxImage::default()
             }
             .into(),

@@ -183,7 +183,10 @@ impl Plan {
             uris: args.uris.iter().cloned().map(uri).collect(),
             one_output: false,
         };
-        let task = TaskInfo {
+        let is_named = |name: &&String| args.env.iter().any(|(named, _)| named == *name);
+        let inherited =
+            command.environment.keys().filter(|name| !is_named(name)).cloned().collect();
+        let mut task = TaskInfo {
             task_id: task_id.clone(),
             resources: None,
             command: Some(command),
@@ -198,6 +201,10 @@ impl Plan {
             accepts_isolation: !nix::unistd::geteuid().is_root(),
             ..TaskInfo::default()
         };
+        if let Some(image) = task.image_mut() {
+            // This machine's PATH would hide the image's programs.
+            image.default_variables = inherited;
+        }
         let lease = match mode {
             Mode::Foreground => Some(args.away),
             Mode::Detached => Some(DETACHED_LEASE),

@@ -18,6 +18,7 @@ pub mod registry_login;
 pub mod route;
 pub mod s3;
 pub mod store;
+pub mod subcontainer;
 pub mod task_access;
 pub mod timestamps;
 pub mod transfer;

@@ -4238,23 +4238,24 @@ pub struct CopyImage {
     /// As in UploadFiles.
     #[prost(bytes = "vec", tag = "5")]
     pub ticket: ::prost::alloc::vec::Vec<u8>,
-    /// The part of the files' IDs before their hashes.
+    /// The part of the files' IDs before their hashes. The node reports its progress with this as NodeImage.principal.
     #[prost(string, tag = "6")]
     pub owner_key: ::prost::alloc::string::String,
+    /// The copy counts as lent work.
+    #[prost(bool, tag = "7")]
+    pub is_lent: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AwaitImageRequest {
-    /// Those of the task.
+    /// Those of the task. An empty user is that of its framework.
     #[prost(string, tag = "1")]
     pub framework_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
-    pub principal: ::prost::alloc::string::String,
+    pub agent_id: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub user: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "4")]
     pub image: ::core::option::Option<SandboxImage>,
-    #[prost(string, tag = "5")]
-    pub agent_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AwaitImageResponse {

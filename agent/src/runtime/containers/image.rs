@@ -5,7 +5,25 @@ use crate::sandbox::fetcher::image::ImageConfig;
 use headroom_proto::images::IMAGE_VARIABLES;
 use std::path::{Path, PathBuf};
 
+/// Where an image gets the libraries of the node's GPU driver. CUDA's images look there by themselves.
+pub(crate) const DRIVER_LIBRARIES: &str = "/usr/local/nvidia/lib64";
+
 impl ContainerSpec {
+    /// Sets a variable, unless the task or its image has it.
+    pub(crate) fn set_default(&mut self, name: &str, value: impl Into<String>) {
+        if self.env.contains_key(name) {
+            return;
+        }
+        self.env.insert(name.to_owned(), value.into());
+        if let Some(image) = &mut self.image {
+            image.default_variables.insert(name.to_owned());
+        }
+    }
+
+    pub(crate) fn has_gpu_driver(&self) -> bool {
+        self.node_files.iter().any(|file| file.target.starts_with(DRIVER_LIBRARIES))
+    }
+
     /// The image's working directory, if the task starts there and has outputs or a checkpoint. What it writes there goes
     /// into its sandbox.
     pub(crate) fn overlaid_working_dir(&self) -> Option<&Path> {
@@ -38,14 +56,22 @@ impl ContainerSpec {
     /// Completes variables, command and working directory.
     pub(crate) fn apply_image(&mut self, config: &ImageConfig) {
         let working_dir = self.working_dir_in(config);
+        let has_gpu_driver = self.has_gpu_driver();
         let Some(image) = &mut self.image else { return };
-        // HOME stays the sandbox, where results are collected.
+        // An empty home is of less use than the sandbox, where results are collected.
         let variables =
             config.env.iter().filter_map(|pair| pair.split_once('=')).filter(|it| it.0 != "HOME");
         let names: Vec<_> = variables.clone().map(|(name, _)| name).collect();
         self.env.insert(IMAGE_VARIABLES.to_owned(), names.join(","));
-        for (name, value) in variables.rev() {
-            self.env.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        for (name, value) in variables.rev().chain(config.home.as_deref().map(|it| ("HOME", it))) {
+            if image.default_variables.remove(name) || !self.env.contains_key(name) {
+                self.env.insert(name.to_owned(), value.to_owned());
+            }
+        }
+        if has_gpu_driver {
+            let path = self.env.entry("LD_LIBRARY_PATH".to_owned()).or_default();
+            let own = path.split(':').filter(|dir| !dir.is_empty() && *dir != DRIVER_LIBRARIES);
+            *path = own.chain([DRIVER_LIBRARIES]).collect::<Vec<_>>().join(":");
         }
 
         image.working_dir = working_dir;

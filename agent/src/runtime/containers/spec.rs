@@ -1,6 +1,6 @@
 //! Descriptions of containers, and their validation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use headroom_allocator_core::names::name_error;
@@ -91,6 +91,12 @@ pub struct ContainerSpec {
     /// Its root directory, if it runs as a process. It is then isolated too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
+    /// What the node adds to each of its images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_files: Vec<ImageMount>,
+    /// As in task.proto.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub starts_containers: bool,
     /// The person or token that has launched it. Empty: a user of the allocator's machine.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub principal: String,
@@ -126,9 +132,31 @@ pub struct ImageSpec {
     pub force_pull: bool,
     pub is_unified: bool,
     pub directories: Vec<PathBuf>,
+    #[serde(default)]
+    pub mounts: Vec<ImageMount>,
+    #[serde(default)]
+    pub default_variables: BTreeSet<String>,
     /// Known once the node has the image. `None`: the task starts in its sandbox.
     #[serde(skip)]
     pub working_dir: Option<PathBuf>,
+}
+
+/// As in container.proto.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageMount {
+    pub source: PathBuf,
+    pub target: PathBuf,
+    pub read_only: bool,
+}
+
+impl From<headroom_proto::v1::ImageMount> for ImageMount {
+    fn from(mount: headroom_proto::v1::ImageMount) -> Self {
+        Self {
+            source: mount.source.into(),
+            target: mount.target.into(),
+            read_only: mount.read_only,
+        }
+    }
 }
 
 /// As `JobContext` of task.proto, without the secret.
@@ -142,6 +170,11 @@ pub struct JobOfTask {
     pub pmi: Option<PmiService>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub checkpoint_directory: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hosts: BTreeMap<String, String>,
+    /// What the task gets as `/etc/hosts`, once its supervisor has written that. `None`: the node's.
+    #[serde(skip)]
+    pub hosts_file: Option<PathBuf>,
 }
 
 /// As in task.proto.
@@ -231,6 +264,10 @@ impl ContainerSpec {
     /// The paths in its sandbox that its job has declared as results.
     pub(crate) fn results(&self) -> &[String] {
         self.job.as_ref().map_or(&[], |job| &job.outputs)
+    }
+
+    pub(crate) fn hosts_file(&self) -> Option<&PathBuf> {
+        self.job.as_ref()?.hosts_file.as_ref()
     }
 
     /// The name of its image, of either kind.
@@ -412,6 +449,8 @@ pub(super) mod tests {
             image: None,
             principal: String::new(),
             package_cache: None,
+            node_files: Vec::new(),
+            starts_containers: false,
             volumes: Vec::new(),
             mounts: Vec::new(),
             gpus: Vec::new(),

@@ -1,4 +1,4 @@
-//! The task's process between fork and exec. Only the mounts of volumes allocate here, so that all other tasks can
+//! The task's process between fork and exec. Only mounts allocate here, so that all other tasks can
 //! start with [`vfork`].
 
 use std::fmt;
@@ -18,13 +18,14 @@ use thiserror::Error;
 
 use super::confinement::Confinement;
 use super::core_dumps;
-use super::mounts::{MountView, mount_all};
+use super::image_mounts::{MountError, Trees};
+use super::mounts::{MountView, mount_all, try_to_mount_hosts};
 use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
 use crate::cgroup::enter_lowest_priority;
 use crate::sandbox::access;
-use crate::sys::{inherited, safe_path, vfork::vfork};
+use crate::sys::{inherited, mount_api::unshare_mounts, safe_path, vfork::vfork};
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
 /// before the message, as one byte.
@@ -44,6 +45,10 @@ pub(super) enum SetupError<'a> {
     Path(&'static str, &'a Path, Errno),
     #[error("{0}")]
     Volumes(String),
+    #[error(transparent)]
+    ImageMount(#[from] MountError),
+    #[error("cannot mount its image: {0}")]
+    Image(io::Error),
 }
 
 impl From<SetupError<'_>> for String {
@@ -93,6 +98,7 @@ pub(super) unsafe fn start_task(plan: &Plan<'_>) -> Result<Pid, Errno> {
         .chain(&plan.working_dir)
         .chain(plan.home());
     if plan.volumes.is_empty()
+        && plan.image_mounts.is_empty()
         && inherited::has_close_range()
         && paths.all(|path| path.as_os_str().len() <= MAX_STACK_PATH_BYTES)
     {
@@ -142,13 +148,6 @@ pub(super) enum Role<'a> {
 }
 
 pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), SetupError<'a>> {
-    let image = plan.namespaces.as_ref().and_then(|namespaces| namespaces.image());
-    let (cache, volumes, image) = match role {
-        Role::Command => (None, &plan.volumes[..], image),
-        Role::Helper { cache } => {
-            (cache, if image.is_some() { &[][..] } else { &plan.volumes }, None)
-        }
-    };
     // First of all, so that everything after is charged to the task.
     join(plan)?;
     setsid().map_err(step("start a session"))?;
@@ -158,14 +157,7 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), Setu
     // Standard input is the supervisor's own: /dev/null.
     dup2_stdout(plan.stdout).map_err(step("set standard output"))?;
     dup2_stderr(plan.stderr).map_err(step("set standard error"))?;
-    if let Some(namespaces) = &plan.namespaces {
-        namespaces.enter(cache).map_err(step("enter the task's namespaces"))?;
-    }
-    let owner = plan.user.as_ref().map(TaskUser::ids);
-    image.map_or(Ok(()), fchdir).map_err(step("enter the image"))?;
-    let view = MountView { is_isolated: plan.namespaces.is_some(), is_in_image: image.is_some() };
-    mount_all(volumes, &plan.sandbox, owner, view).map_err(SetupError::Volumes)?;
-    image.map_or(Ok(()), |_| chroot(".")).map_err(step("enter the image"))?;
+    let is_in_image = enter_file_system(plan, role)?;
     if plan.confinement.is_some() {
         Confinement::drop_capabilities().map_err(step("drop the capabilities"))?;
     }
@@ -174,10 +166,11 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), Setu
     }
     // As the user, because a file server may refuse root.
     if let Some(namespaces) = &plan.namespaces {
-        let restricted = set_no_new_privs().and_then(|()| namespaces.restrict());
+        let restricted =
+            set_no_new_privs().and_then(|()| namespaces.restrict(plan.own_root.is_some()));
         restricted.map_err(step("restrict it with Landlock"))?;
     }
-    if image.is_some() {
+    if is_in_image {
         // The image could lead this through /proc/self/fd to a directory that the supervisor has open.
         let dir = plan.working_dir.as_ref().unwrap_or(&plan.sandbox);
         let entered = safe_path::open_in_root(AT_FDCWD, dir, OFlag::O_PATH).and_then(fchdir);
@@ -190,6 +183,51 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), Setu
     inherited::close_on_exec();
     signals::reset().map_err(step("reset the signals"))?;
     plan.confinement.map_or(Ok(()), Confinement::enter).map_err(step("confine the task"))
+}
+
+/// Enters the task's namespaces, mounts its volumes, and changes the root to its image. Returns whether it has done that.
+fn enter_file_system<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<bool, SetupError<'a>> {
+    let namespaces = plan.namespaces.as_deref();
+    let enter = |cache| {
+        namespaces.map_or(Ok(()), |it| it.enter(cache)).map_err(step("enter the task's namespaces"))
+    };
+    let image = namespaces.and_then(|it| it.image());
+    let is_in_image = image.is_some() || plan.own_root.is_some();
+    let owner = plan.user.as_ref().map(TaskUser::ids);
+    let view = MountView { is_isolated: namespaces.is_some(), is_in_image };
+    let mount_volumes =
+        || mount_all(&plan.volumes, &plan.sandbox, owner, view).map_err(SetupError::Volumes);
+    match role {
+        Role::Helper { cache } if is_in_image => return enter(cache).map(|()| false),
+        Role::Helper { cache } => {
+            return enter(cache).and_then(|()| mount_volumes()).map(|()| false);
+        }
+        Role::Command if !is_in_image => {
+            plan.hosts_file.iter().for_each(|file| try_to_mount_hosts(file));
+            return enter(None).and_then(|()| mount_volumes()).map(|()| false);
+        }
+        Role::Command => {}
+    }
+    let limits = namespaces.filter(|_| !plan.image_mounts.is_empty()).and_then(|it| it.limits());
+    let open_sources = || Trees::open(&plan.image_mounts, plan.user.as_ref(), limits.as_ref());
+    let trees = if limits.is_some() {
+        enter(None)?;
+        open_sources()?
+    } else {
+        let trees = open_sources()?;
+        enter(None)?;
+        trees
+    };
+    match &plan.own_root {
+        Some(root) => {
+            unshare_mounts().map_err(step("make a mount namespace"))?;
+            root.mount(plan.user.as_ref()).map_err(SetupError::Image)?;
+        }
+        None => image.map_or(Ok(()), fchdir).map_err(step("enter the image"))?,
+    }
+    mount_volumes()?;
+    trees.attach(owner)?;
+    chroot(".").map_err(step("enter the image")).map(|()| true)
 }
 
 /// Gives this process the task's cgroups and priorities.

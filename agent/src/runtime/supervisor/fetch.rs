@@ -4,13 +4,14 @@
 use super::child::{Role, prepare};
 use super::plan::Plan;
 use super::signals;
-use crate::runtime::containers::{Layout, SupervisorSpec, batch::container_of};
+use crate::runtime::containers::{ContainerSpec, Layout, SupervisorSpec, batch::container_of};
 use crate::runtime::inputs;
 use crate::sandbox::fetcher::{self, Uri};
 use crate::sys::full_disk;
 use headroom_agent_core::failure::StartFailure;
 use std::fs::File;
 use std::io::Write as _;
+use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 
 const NO_SETTINGS: &str = "this agent's settings for fetching are missing";
@@ -38,13 +39,24 @@ pub(super) fn become_downloader(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
 /// Waits until the node's cache has the task's image, and exits.
 pub(super) fn await_image(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     let _ = signals::reset();
-    let request = format!("{}{}", inputs::IMAGE_OF, container_of(&launch.spec.id));
+    let mut request = format!("{}{}", inputs::IMAGE_OF, container_of(&launch.spec.id));
+    if launch.spec.starts_containers {
+        request = format!("{request} {}", serde_json::json!(launch.spec.image));
+    }
     let layout = layout().ok_or_else(|| NO_SETTINGS.to_owned().into());
     let notice = layout.and_then(|layout| inputs::ask_agent(&layout, &request));
     if let Some(notice) = notice.as_ref().ok().filter(|notice| !notice.is_empty()) {
         let _ = nix::unistd::write(plan.stderr, format!("headroom: {notice}\n").as_bytes());
     }
     exit(plan, notice.map(drop))
+}
+
+pub(super) fn warn_without_driver(spec: &ContainerSpec, errors: BorrowedFd<'_>) {
+    if !spec.gpus.is_empty() && !spec.has_gpu_driver() {
+        let warning = "headroom: the image gets no GPU driver, because the node has no CDI file; its operator can run \
+                       `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml`\n";
+        let _ = nix::unistd::write(errors, warning.as_bytes());
+    }
 }
 
 /// Fetches all that `launch` names, and exits.

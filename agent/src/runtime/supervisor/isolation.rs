@@ -17,8 +17,10 @@ mod reuse;
 mod view;
 
 pub use crate::sys::mount_api::can_isolate;
+pub(super) use image_root::OwnRoot;
 pub use landlock::{LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, landlock_abi};
 
+use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -37,6 +39,7 @@ use nix::sys::wait::wait;
 use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
 use super::confinement::Confinement;
+use super::image_mounts::Limits;
 use super::user::TaskUser;
 use crate::sys::{inherited, pidfd, unix_socket};
 use crate::{
@@ -75,6 +78,7 @@ pub(super) struct Namespaces {
     writable_dirs: Vec<PathBuf>,
     /// `None`: all that it sees.
     readable_dirs: Option<Vec<PathBuf>>,
+    hidden_paths: Vec<PathBuf>,
 }
 
 impl Init {
@@ -237,11 +241,22 @@ impl Namespaces {
             socket_dirs: view::socket_dirs(launch, isolation),
             writable_dirs: view::writable_dirs(launch, isolation),
             readable_dirs: isolation.readable_dirs(),
+            hidden_paths: isolation.hidden_paths.clone(),
         })
     }
 
     pub(super) const fn image(&self) -> Option<&File> {
         self.image.as_ref()
+    }
+
+    /// `None`: the task has them only for its image, and could otherwise see and change what its user can.
+    pub(super) fn limits(&self) -> Option<Limits<'_>> {
+        let is_image_root = |dir: &&PathBuf| dir.parent().is_none();
+        (!self.hidden_paths.is_empty()).then(|| Limits {
+            hidden: &self.hidden_paths,
+            writable: self.writable_dirs.iter().filter(|dir| !is_image_root(dir)).collect(),
+            readable: self.readable_dirs.as_deref(),
+        })
     }
 
     /// All that [`Self::restrict`] opens.
@@ -268,7 +283,11 @@ impl Namespaces {
 
     /// Cuts this process off from the node's Unix sockets, and from writing to its later mounts, as far as the kernel
     /// can. It can't mount afterwards.
-    pub(super) fn restrict(&self) -> Result<(), Errno> {
-        landlock::restrict(&self.socket_dirs, &self.writable_dirs, self.readable_dirs.as_deref())
+    pub(super) fn restrict(&self, has_own_root: bool) -> Result<(), Errno> {
+        let mut writable = Cow::from(&self.writable_dirs);
+        if has_own_root {
+            writable.to_mut().push("/".into());
+        }
+        landlock::restrict(&self.socket_dirs, &writable, self.readable_dirs.as_deref())
     }
 }

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
-use nix::sys::stat::{Mode, SFlag, fstat, mknodat};
+use nix::sys::stat::Mode;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Gid, Uid};
 
+use super::{hosts, image_mounts::place_in_image};
 use crate::runtime::containers::{ContainerSpec, docker::Volume, outer_sandbox};
-use crate::sys::safe_path;
+use crate::sys::{mount_api::unshare_mounts, safe_path};
 
 const NONE: Option<&str> = None;
 const ISOLATED: &str = "it is missing, hidden or read-only, as this node isolates lent tasks from other \
@@ -55,10 +55,8 @@ pub(super) fn mount_all(
     if volumes.is_empty() {
         return Ok(());
     }
-    // Mounts of the node go on to arrive here, and none of these leaves.
-    let apart = unshare(CloneFlags::CLONE_NEWNS)
-        .and_then(|()| mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE));
-    apart.map_err(|errno| format!("cannot mount its volumes: {errno}; the agent needs root"))?;
+    unshare_mounts()
+        .map_err(|errno| format!("cannot mount its volumes: {errno}; the agent needs root"))?;
     volumes.iter().try_for_each(|(source, volume)| {
         let Volume { host_path, container_path, .. } = volume;
         let usable = if is_isolated { check_writable(volume) } else { Ok(()) };
@@ -117,20 +115,8 @@ fn place(path: &str, sandbox: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedF
     safe_path::open_or_make(&sandbox.into(), Path::new(path), owner)
 }
 
-/// Makes a mount point of the same kind as `source`, unless the image has one.
-fn place_in_image(
-    path: &Path,
-    source: &OwnedFd,
-    owner: Option<(Uid, Gid)>,
-) -> Result<OwnedFd, Errno> {
-    let root = open(".", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
-    let path = path.strip_prefix("/").unwrap_or(path);
-    if let Some((parent, name)) = path.parent().zip(path.file_name())
-        && fstat(source)?.st_mode & libc::S_IFMT != libc::S_IFDIR
-    {
-        let parent = safe_path::open_or_make(&root, parent, owner)?;
-        let _ =
-            safe_path::as_owner(owner, || mknodat(&parent, name, SFlag::S_IFREG, Mode::empty(), 0));
-    }
-    safe_path::open_or_make(&root, path, owner)
+/// Gives a task without namespaces its hosts file, where the agent may mount.
+pub(super) fn try_to_mount_hosts(file: &Path) {
+    let _ = unshare_mounts()
+        .and_then(|()| mount(Some(file), hosts::OF_NODE, NONE, MsFlags::MS_BIND, NONE));
 }

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::confinement::Confinement;
-use super::isolation::Namespaces;
+use super::image_mounts::{self, Need};
+use super::isolation::{Namespaces, OwnRoot};
 use super::processes::Members;
 use super::user::TaskUser;
 use super::{core_dumps, mounts};
-use crate::runtime::containers::{Command, SupervisorSpec, docker::Volume};
+use crate::runtime::containers::{Command, ImageMount, SupervisorSpec, docker::Volume};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -27,6 +28,11 @@ pub(super) struct Plan<'a> {
     /// In its image. `None`: the sandbox.
     pub(super) working_dir: Option<PathBuf>,
     pub(super) volumes: Vec<(PathBuf, Volume)>,
+    pub(super) image_mounts: Vec<(ImageMount, Need)>,
+    /// Of a process with another image than its task's.
+    pub(super) own_root: Option<OwnRoot>,
+    /// Of a task that has neither namespaces nor an image.
+    pub(super) hosts_file: Option<PathBuf>,
     pub(super) stdout: BorrowedFd<'a>,
     pub(super) stderr: BorrowedFd<'a>,
     pub(super) programs: CStrings,
@@ -87,6 +93,12 @@ impl<'a> Plan<'a> {
             sandbox: launch.sandbox.clone(),
             working_dir: spec.image.as_ref().and_then(|image| image.working_dir.clone()),
             volumes: mounts::volumes(spec, &launch.sandbox),
+            image_mounts: image_mounts::of(spec),
+            own_root: None,
+            hosts_file: spec
+                .hosts_file()
+                .filter(|_| isolation.is_none() && spec.image.is_none())
+                .cloned(),
             programs: CStrings::new(&programs).map_err(nul)?,
             argv: CStrings::new(&argv).map_err(nul)?,
             env: CStrings::new(&environment(spec.env.clone(), home, path)).map_err(nul)?,

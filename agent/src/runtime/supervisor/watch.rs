@@ -33,6 +33,7 @@ use super::pipes::Pipes;
 use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
+use super::subcontainer::{Listener, Task};
 use super::{
     KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, requested_grace, signals, write_exit,
 };
@@ -67,6 +68,8 @@ pub(super) struct Watch {
     pmi: Option<Helper>,
     pmi_process: Option<Pid>,
     aborts: Option<Aborts>,
+    /// Of a task that starts processes in other images.
+    subcontainers: Option<Listener>,
     /// Set while only the server keeps rank 0 from exiting.
     serving_until: Option<Instant>,
     main: Option<Pid>,
@@ -117,6 +120,7 @@ impl Watch {
             pmi: None,
             pmi_process: None,
             aborts: None,
+            subcontainers: None,
             serving_until: None,
             main: None,
             outcome: None,
@@ -166,6 +170,7 @@ impl Watch {
         }
         let outputs = self.open_outputs()?;
         self.open_pmi_port(&outputs);
+        self.write_hosts().map_err(|e| self.failed("its hosts file cannot be written", &e))?;
         self.hold_caches()?;
         if self.outcome.is_none() {
             self.isolate().and_then(|()| self.fetch_all())?;
@@ -173,6 +178,7 @@ impl Watch {
         if self.outcome.is_none() {
             let written = self.write_hostfile();
             written.map_err(|e| self.failed("its hostfile cannot be written", &e))?;
+            self.subcontainers = Listener::open(&mut self.launch, self.user.as_ref());
         }
         Ok(outputs)
     }
@@ -313,7 +319,7 @@ impl Watch {
     fn wait(&mut self, failure: OwnedFd) {
         let mut failure = Some(failure);
         while !self.is_over() {
-            let [told, aborted, written] = self.sleep(failure.as_ref());
+            let [told, aborted, called, written] = self.sleep(failure.as_ref());
             if told && let Some(pipe) = failure.take() {
                 self.read_failure(pipe);
             }
@@ -322,6 +328,15 @@ impl Watch {
             }
             if aborted && let Some(cause) = self.aborts.take().and_then(Aborts::read) {
                 self.end(Some(cause));
+            }
+            if called && let Some(listener) = &mut self.subcontainers {
+                let user = self.user.as_ref();
+                listener.accept(&Task {
+                    dir: &self.dir,
+                    launch: &self.launch,
+                    user,
+                    members: &self.members,
+                });
             }
             if self.next_hours_check.is_some_and(|at| at <= Instant::now()) {
                 self.next_hours_check = Some(Instant::now() + enforce_hours_end(&self.dir));
@@ -335,8 +350,8 @@ impl Watch {
     }
 
     /// Waits for the next event. Returns whether the child has sent a message, whether the helper
-    /// for PMI has, and whether the task has written output.
-    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 3] {
+    /// for PMI has, whether the task asks for a subcontainer, and whether it has written output.
+    fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 4] {
         let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
         let timeout = self.timeout(paused);
         let reported = failure.iter().map(|pipe| pipe.as_fd());
@@ -345,13 +360,20 @@ impl Watch {
         fds.extend(reported);
         let aborts = fds.len();
         fds.extend(self.aborts.iter().map(Aborts::fd));
+        let calls = fds.len();
+        fds.extend(self.subcontainers.iter().map(AsFd::as_fd));
         let outputs = fds.len();
         fds.extend(written);
         let mut fds: Vec<_> = fds.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
         // An interrupted wait only causes another round.
         let _ = poll(&mut fds, timeout);
         let any = |fds: &[PollFd<'_>]| fds.iter().any(|fd| fd.any().unwrap_or(false));
-        [any(&fds[1..aborts]), any(&fds[aborts..outputs]), any(&fds[outputs..])]
+        [
+            any(&fds[1..aborts]),
+            any(&fds[aborts..calls]),
+            any(&fds[calls..outputs]),
+            any(&fds[outputs..]),
+        ]
     }
 
     /// Whether the main process has ended and no process is left in its grace period.
@@ -446,6 +468,7 @@ impl Watch {
         for (pid, status) in &ended {
             note_main(self.main, &mut self.outcome, *pid, *status);
             self.pmi_process.take_if(|helper| helper == pid);
+            self.subcontainers.iter_mut().for_each(|listener| listener.note_exit(*pid));
         }
         if self.outcome.is_some() && self.ending.is_requested() {
             // Orphans have their grace period too, and are init's children.
@@ -501,6 +524,9 @@ impl Watch {
 
     /// Kills the remaining processes, and closes the outputs.
     fn exit(&mut self) -> Exit {
+        if let Some(listener) = self.subcontainers.take() {
+            listener.close(&self.launch.sandbox);
+        }
         let has_next = self.starting_until.is_some() && self.outcome == Some(Outcome::Exited(0));
         if has_next && !self.ending.is_requested() && self.init.as_ref().is_some_and(Init::is_clean)
         {

@@ -1,13 +1,17 @@
-//! Pulls an image from a registry or an archive, and unpacks each of its layers into a directory for an overlay mount.
+//! Pulls an image from the store, a registry or an archive, and unpacks each of its layers into a directory for an
+//! overlay mount.
 //!
 //! One user's images are in one directory: `SHA256/content` for each layer, and `KEY.json` for each image. Each gets its
 //! name only when it is whole and checked. Whoever needs a layer holds a shared lock on it, which keeps it there.
 
 mod archive;
 mod error;
+mod home;
 mod layer;
 mod manifest;
 mod registry;
+mod resume;
+pub(crate) mod store;
 
 pub(crate) use archive::Archive;
 pub(crate) use error::ImageError;
@@ -57,6 +61,11 @@ pub(crate) fn layer_bytes(layer: &File) -> Option<u64> {
     cache_entry::read_json(layer, BYTES_FILE)
 }
 
+/// As `Hello.image_architecture`.
+pub(crate) fn architecture() -> String {
+    oci_spec::image::Arch::default().to_string()
+}
+
 /// Adds the image to `dir`, with the layers that are missing there.
 pub(crate) fn pull(
     source: &dyn Source,
@@ -64,7 +73,7 @@ pub(crate) fn pull(
     dir: &Path,
     progress: &Progress,
 ) -> Result<(), ImageError> {
-    let manifest::Manifest { mut layers, config } = source.manifest()?;
+    let manifest::Manifest { mut layers, mut config } = source.manifest()?;
     // An overlay takes each directory only once, and the topmost use of a layer decides.
     let mut seen = BTreeSet::new();
     layers.reverse();
@@ -81,10 +90,12 @@ pub(crate) fn pull(
         missing.iter().map(|layer| layer.bytes).fold(0, u64::saturating_add),
         cached_bytes,
     )?;
-    missing.sort_by_key(|layer| std::cmp::Reverse(layer.bytes));
-    held.extend(add_all(source, &missing, dir, progress)?);
+    held.extend(in_parallel(missing, progress, |layer| add(source, layer, dir, progress))?);
 
-    let layers = layers.into_iter().map(|layer| layer.sha256).collect();
+    let layers: Vec<_> = layers.into_iter().map(|layer| layer.sha256).collect();
+    let contents: Vec<_> =
+        layers.iter().map(|it| dir.join(it).join(cache_entry::CONTENT)).collect();
+    config.home = home::find(&config, &contents);
     let image = PulledImage {
         reference: reference.to_owned(),
         principal: principal.to_owned(),
@@ -96,16 +107,19 @@ pub(crate) fn pull(
     Ok(fs::rename(partial, dir.join(file_name(reference)))?)
 }
 
-fn add_all(
-    source: &dyn Source,
-    layers: &[&Layer],
-    dir: &Path,
+/// Begins with the largest layers, and stops at the first error.
+fn in_parallel<T: Send>(
+    mut layers: Vec<&Layer>,
     progress: &Progress,
-) -> Result<Vec<File>, ImageError> {
+    work: impl Fn(&Layer) -> Result<T, ImageError> + Sync,
+) -> Result<Vec<T>, ImageError> {
+    layers.sort_by_key(|layer| std::cmp::Reverse(layer.bytes));
     let (next, first_error) = (AtomicUsize::new(0), OnceLock::new());
     let add_next = || {
-        let layer = layers.get(next.fetch_add(1, Ordering::Relaxed))?;
-        let added = add(source, layer, dir, progress).map_err(|error| first_error.set(error));
+        let layer = layers
+            .get(next.fetch_add(1, Ordering::Relaxed))
+            .filter(|_| first_error.get().is_none())?;
+        let added = work(layer).map_err(|error| first_error.set(error));
         added.inspect_err(|_| progress.cancel()).ok()
     };
     let held = thread::scope(|scope| {

@@ -12,7 +12,8 @@ pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
         force_pull,
         is_unified,
         directories,
-        ..
+        mounts,
+        default_variables,
     } = image;
     let directories = directories.into_iter().map(Into::into).collect();
     ImageSpec {
@@ -22,6 +23,8 @@ pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
         force_pull,
         is_unified,
         directories,
+        mounts: mounts.into_iter().map(Into::into).collect(),
+        default_variables: default_variables.into_iter().collect(),
         working_dir: None,
     }
 }

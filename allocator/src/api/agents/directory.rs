@@ -10,14 +10,13 @@ use headroom_proto::v1::{self, allocator_message::Message as Out};
 use prost::Message as _;
 use std::{
     collections::BTreeMap,
-    hash::{BuildHasher as _, RandomState},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::sync::mpsc;
 
 /// The agent gives up on its registry a little earlier.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(22);
 
 /// A connected agent.
 #[derive(Clone, Debug)]
@@ -147,18 +146,11 @@ impl Directory {
         v1::UploadReport::decode(&*answer.data).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// Up to `count` agents that run images, and others each time. `None`: no agent is connected at all.
-    pub(crate) fn image_nodes(&self, count: usize) -> Option<Vec<AgentId>> {
-        let (agents, order) = (self.lock(), RandomState::new());
-        let mut able: Vec<_> = agents
-            .iter()
-            .filter(|(_, known)| known.introduction.runs_images)
-            .map(|(id, _)| *id)
-            .collect();
-        let first = order.hash_one(()) as usize % able.len().max(1);
-        able.rotate_left(first);
-        able.truncate(count);
-        (!agents.is_empty()).then_some(able)
+    /// The agents that run images, each with its architecture. That is empty if it copies none.
+    pub(crate) fn image_nodes(&self) -> BTreeMap<AgentId, String> {
+        let agents = self.lock();
+        let able = agents.iter().filter(|(_, known)| known.introduction.runs_images);
+        able.map(|(id, known)| (*id, known.introduction.image_architecture.clone())).collect()
     }
 
     pub(crate) async fn resolve_image(
@@ -168,7 +160,26 @@ impl Directory {
     ) -> Result<v1::ResolvedImage, FileError> {
         let request =
             |request_id| Out::ResolveImage(v1::ResolveImage { request_id, image: Some(image) });
-        let answer = self.reads.ask(agent, &self.known(agent)?.0, request, RESOLVE_TIMEOUT).await?;
+        self.ask_for_image(agent, request, RESOLVE_TIMEOUT).await
+    }
+
+    /// Waits for the copy while the agent's stream stands.
+    pub(crate) async fn copy_image(
+        &self,
+        agent: AgentId,
+        order: v1::CopyImage,
+    ) -> Result<v1::ResolvedImage, FileError> {
+        let request = |request_id| Out::CopyImage(v1::CopyImage { request_id, ..order });
+        self.ask_for_image(agent, request, headroom_server::s3::URL_LIFETIME).await
+    }
+
+    async fn ask_for_image(
+        &self,
+        agent: AgentId,
+        request: impl FnOnce(u64) -> Out,
+        timeout: Duration,
+    ) -> Result<v1::ResolvedImage, FileError> {
+        let answer = self.reads.ask(agent, &self.known(agent)?.0, request, timeout).await?;
         v1::ResolvedImage::decode(&*answer.data)
             .map_err(|error| FileError::Unreadable { agent, problem: error.to_string() })
     }

@@ -1,59 +1,63 @@
 //! Fixes the digests of a job's images when it is submitted, so that all its tasks and attempts run the same.
-//!
-//! A node asks the registry. It has to reach that anyway, which neither the client nor the allocator has to.
 
-use crate::api::agents::Directory;
-use headroom_proto::{
-    images::{is_sha256, sha256_in},
-    v1,
-};
-use std::collections::{BTreeMap, btree_map::Entry};
+use super::JobService;
+use crate::api::images::{Audience, Need};
+use headroom_allocator_core::command::FrameworkInfo;
+use headroom_proto::{images::sha256_in, v1};
+use std::collections::BTreeMap;
 use tonic::Status;
 
-/// A client waits for so many nodes that do not reach the registry.
-const MAX_ASKED_NODES: usize = 2;
-
-fn tagged(job: &mut v1::Job) -> impl Iterator<Item = &mut v1::SandboxImage> {
-    let images = job.tasks.iter_mut().filter_map(|one| one.task.as_mut()?.image_mut());
-    images.filter(|image| sha256_in(&image.reference).is_none())
+fn tagged(one: &v1::JobTask) -> Option<&v1::SandboxImage> {
+    one.task.as_ref()?.image().filter(|image| sha256_in(&image.reference).is_none())
 }
 
-pub(super) fn has_tags(job: &mut v1::Job) -> bool {
-    tagged(job).next().is_some()
+pub(super) fn has_tags(job: &v1::Job) -> bool {
+    job.tasks.iter().any(|one| tagged(one).is_some())
 }
 
-pub(super) async fn pin(directory: &Directory, job: &mut v1::Job) -> Result<(), Status> {
-    let mut known = BTreeMap::new();
-    for image in tagged(job) {
-        let hash = match known.entry(image.reference.clone()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(resolve(directory, image).await?),
-        };
-        image.reference = format!("{}@sha256:{hash}", image.reference);
+/// Returns whether that changes anything.
+pub(super) fn replace_login(job: &mut v1::Job, login: &str) -> bool {
+    let mut is_changed = false;
+    for image in job.tasks.iter_mut().filter_map(|one| one.task.as_mut()?.image_mut()) {
+        is_changed |= image.login != login;
+        login.clone_into(&mut image.login);
     }
-    Ok(())
+    is_changed
 }
 
-async fn resolve(directory: &Directory, image: &v1::SandboxImage) -> Result<String, Status> {
-    let failed = |problem| format!("cannot find the image {}: {problem}", image.reference);
-    let agents = directory.image_nodes(MAX_ASKED_NODES);
-    // After a restart of the allocator, the client's next try finds them.
-    let agents = agents.ok_or_else(|| {
-        Status::unavailable(failed("no node is connected that could ask its registry"))
-    })?;
-    let mut problem =
-        "no node runs images; that needs an agent of this release, as root, on Linux 5.12"
-            .to_owned();
-    for agent in agents {
-        match directory.resolve_image(agent, image.clone()).await {
-            Ok(answer) if is_sha256(&answer.sha256) => return Ok(answer.sha256),
-            Ok(answer) if answer.is_temporary => problem = answer.problem,
-            Ok(answer) => {
-                problem = answer.problem;
-                break;
+impl JobService {
+    /// Returns warnings for the job's owner.
+    pub(super) async fn pin_images(
+        &self,
+        info: &FrameworkInfo,
+        job: &mut v1::Job,
+    ) -> Result<Vec<String>, Status> {
+        let mut pinned = BTreeMap::new();
+        let mut warnings = Vec::new();
+        for one in &mut job.tasks {
+            let Some(image) = tagged(one).cloned() else { continue };
+            let tag = image.reference.clone();
+            if !pinned.contains_key(&tag) {
+                let audience = Audience::of_task(info, one);
+                let mut need = Need { owner: info.person().to_owned(), image, audience };
+                let warning = self.images.pin(&mut need).await;
+                warnings.extend(warning.map_err(|failure| self.refusal(&tag, &failure))?);
+                pinned.insert(tag.clone(), need.image.reference);
             }
-            Err(error) => problem = error.to_string(),
+            if let Some(image) = one.task.as_mut().and_then(v1::TaskInfo::image_mut) {
+                image.reference.clone_from(&pinned[&tag]);
+            }
         }
+        Ok(warnings)
     }
-    Err(Status::invalid_argument(failed(&problem)))
+
+    fn refusal(&self, tag: &str, failure: &v1::ResolvedImage) -> Status {
+        // After a restart of the allocator, the client's next try finds them.
+        if self.directory.streams().is_empty() {
+            return Status::unavailable(format!(
+                "cannot find the image {tag}: no node is connected that could ask its registry"
+            ));
+        }
+        Status::invalid_argument(format!("cannot find the image {tag}: {}", failure.problem))
+    }
 }

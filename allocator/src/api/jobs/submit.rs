@@ -8,10 +8,10 @@ use super::{
 use crate::{
     access::rights::Rights,
     convert::{Wrong, at_most, task::task_name, wrong},
-    jobs::records::job_out,
+    jobs::{records::job_out, spec},
 };
 use headroom_jobs::{
-    engine::{Retry, Selected, Submission},
+    engine::{Retry, Selected, Submission, Viewer},
     rows,
     spec::JobSpec,
 };
@@ -127,21 +127,44 @@ fn rows_in(
 }
 
 impl JobService {
+    /// Also returns warnings for the caller.
     async fn admit(
         &self,
         rights: &Rights,
         specification: Option<v1::FrameworkInfo>,
-    ) -> Result<Submission, Status> {
+    ) -> Result<(Submission, Vec<String>), Status> {
         let mut specification = complete(specification)?;
-        if specification.job.as_mut().is_some_and(images::has_tags) {
+        let mut warnings = Vec::new();
+        if specification.job.as_ref().is_some_and(images::has_tags) {
             // Only for somebody who may run the job does a node connect anywhere.
-            admit(&self.driver, rights, Some(specification.clone())).await?;
-            images::pin(&self.directory, specification.job.get_or_insert_default()).await?;
+            let info = admit(&self.driver, rights, Some(specification.clone())).await?.info;
+            warnings = self.pin_images(&info, specification.job.get_or_insert_default()).await?;
         }
         let admitted = admit(&self.driver, rights, Some(specification)).await?;
         let submission = admitted.submission.ok_or_else(|| wrong("specification", "is no job"))?;
         self.store.check(submission.spec.inputs().cloned().collect()).await?;
-        Ok(submission)
+        Ok((submission, warnings))
+    }
+
+    /// The job's specification with a new login for its image. `None`: it keeps the one that it has.
+    async fn with_login(
+        &self,
+        number: u64,
+        viewer: Viewer,
+        (changed, login): (Option<v1::FrameworkInfo>, String),
+    ) -> Result<Option<v1::FrameworkInfo>, Status> {
+        let found = self.driver.peek_jobs(move |_, jobs| {
+            let job = jobs.engine.job(number).filter(|job| job.has_spec() && !login.is_empty());
+            // The owner could read another person's login.
+            let Some(job) = job.filter(|job| viewer.has_submitted(job.summary())) else {
+                return changed;
+            };
+            let is_given = changed.is_some();
+            let mut specification = changed.unwrap_or_else(|| spec::specification(job));
+            let is_new = images::replace_login(specification.job.get_or_insert_default(), &login);
+            (is_given || is_new).then_some(specification)
+        });
+        Ok(found.await?)
     }
 
     pub(super) async fn submit(
@@ -159,7 +182,8 @@ impl JobService {
             info.only_revocable = true;
         }
         let rows = rows_in(lines, &columns, rows)?;
-        let submission = self.admit(rights, specification).await?;
+        let (submission, warnings) = self.admit(rights, specification).await?;
+        let has_image = submission.spec.tasks.iter().any(|one| one.image_hash.is_some());
         let tasks = submission
             .spec
             .array()
@@ -182,8 +206,12 @@ impl JobService {
             let number = jobs.submit(core, submission)?;
             Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
         });
-        let job = job.await?;
+        let mut job = job.await?;
         info!(target: AUDIT, job = job.number, name = job.name, "somebody submitted a job");
+        if has_image {
+            self.images.copy_for_job(job.number).await;
+        }
+        job.input_warnings.extend(warnings);
         Ok(job)
     }
 
@@ -192,6 +220,7 @@ impl JobService {
         rights: &Rights,
         request: v1::RetryJobRequest,
     ) -> Result<v1::RetryJobResponse, Status> {
+        let caller = rights.viewer(request.job.as_ref().map_or("", |job| &job.login));
         let Selected { number, task_id } = self.own(rights, request.job).await?;
         let names: Vec<_> = request.names.into_iter().chain(task_id).collect();
         let which = match (request.only_failed, names.is_empty()) {
@@ -201,8 +230,9 @@ impl JobService {
             (false, false) => Retry::Named(names),
         };
         check_retry(&self.driver, rights, number).await?;
-        let changed = match request.specification {
-            Some(specification) => Some(self.admit(rights, Some(specification)).await?),
+        let changes = (request.specification, request.image_login);
+        let changed = match self.with_login(number, caller, changes).await? {
+            Some(specification) => Some(self.admit(rights, Some(specification)).await?.0),
             None => None,
         };
         if changed.is_none() {
@@ -223,6 +253,7 @@ impl JobService {
         });
         let retried = retried.await?;
         info!(target: AUDIT, job = number, "somebody retried a job");
+        self.images.copy_for_job(number).await;
         Ok(retried)
     }
 }

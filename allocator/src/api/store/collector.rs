@@ -1,6 +1,6 @@
 //! Has nodes upload what the job engine says is due, and gives it their answers.
 
-use super::{FileStore, write::Owner};
+use super::{FileStore, quota::Purpose, ticket::Ticket};
 use crate::api::agents::Directory;
 use headroom_jobs::{
     engine::{Packed, Upload, UploadKind, UploadOrder, Uploaded},
@@ -9,7 +9,7 @@ use headroom_jobs::{
 use headroom_proto::v1;
 use headroom_server::store::ObjectId;
 use prost::Message as _;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::{task::JoinSet, time::sleep};
 use tonic::Status;
 
@@ -18,21 +18,6 @@ const MAX_ORDERS: usize = 64;
 /// Tasks that exit within this time share an order.
 const PAUSE: Duration = Duration::from_millis(200);
 const MAX_PROBLEM_BYTES: usize = 512;
-
-/// Lets a node store files of one user. They stay at least until it is dropped.
-struct Ticket<'a> {
-    store: &'a FileStore,
-    owner: Owner,
-    secret: Vec<u8>,
-}
-
-impl Drop for Ticket<'_> {
-    fn drop(&mut self) {
-        let mut index = self.store.index();
-        let ids = index.tickets.remove(&self.secret).into_iter().flat_map(|(_, ids)| ids);
-        ids.for_each(|id| _ = index.touch(&id, SystemTime::now()));
-    }
-}
 
 fn upload_out(upload: &Upload) -> v1::Upload {
     let path = |it: &headroom_jobs::engine::UploadPath| v1::UploadPath {
@@ -132,11 +117,9 @@ impl Ticket<'_> {
 
 impl FileStore {
     async fn collect_order(self, directory: Directory, order: UploadOrder) {
-        let (key, secret) =
-            (ObjectId::key_of(&order.owner), uuid::Uuid::new_v4().as_bytes().to_vec());
-        self.index().tickets.insert(secret.clone(), (key.clone(), Default::default()));
-        let owner = self.register_owner(key, &secret, &order);
-        let ticket = Ticket { store: &self, owner, secret };
+        let is_result = matches!(order.kind, UploadKind::Output | UploadKind::Results);
+        let purpose = if is_result { Purpose::Result } else { Purpose::Checkpoint };
+        let ticket = self.issue_ticket(&order.owner, purpose);
         let answers = ticket.carry_out(&directory, &order).await;
         let answers = answers.unwrap_or_else(|status| {
             vec![Uploaded::Failed(status.message().to_owned()); order.uploads.len()]

@@ -208,6 +208,14 @@ impl Index {
         self.files.contains_key(id)
     }
 
+    /// The file whose ID begins like this one, with its size.
+    pub(super) fn find(&self, least: &ObjectId, prefix_bytes: usize) -> Option<(ObjectId, u64)> {
+        let (id, entry) = self.files.range(least..).next()?;
+        let is_match = id.owner_key() == least.owner_key()
+            && id.sha256()[..prefix_bytes] == least.sha256()[..prefix_bytes];
+        is_match.then(|| (id.clone(), entry.bytes))
+    }
+
     pub(super) fn medium(&self, id: &ObjectId) -> Option<Medium> {
         self.files.get(id).map(|entry| entry.medium)
     }
@@ -239,6 +247,13 @@ impl Index {
     pub(super) fn inputs_after(&self, sequence: u64) -> impl Iterator<Item = &ObjectId> {
         let newer = self.inputs.range(sequence.saturating_add(1)..).map(|(_, id)| id);
         newer.filter(|id| self.medium(id) == Some(Medium::Directory))
+    }
+
+    pub(super) fn inputs_of<'a>(
+        &'a self,
+        owner_key: &'a str,
+    ) -> impl Iterator<Item = &'a ObjectId> {
+        self.inputs.values().filter(move |id| id.owner_key() == owner_key)
     }
 
     /// Each with its size.

@@ -31,12 +31,14 @@ pub(super) enum Purpose {
     Result,
     /// It may exceed the bounds of results by a quarter. A result can wait on its node, but unsaved work is lost.
     Checkpoint,
+    /// A part of an image. It leaves a quarter of the bounds of input files, because nodes can also pull it themselves.
+    Image,
 }
 
 impl Purpose {
     pub(super) const fn class(self) -> Class {
         match self {
-            Self::Input => Class::Input,
+            Self::Input | Self::Image => Class::Input,
             Self::Result | Self::Checkpoint => Class::Result,
         }
     }
@@ -149,6 +151,10 @@ impl Quota {
         if demand.purpose == Purpose::Checkpoint {
             bound.bytes = bound.bytes.saturating_add(bound.bytes / 4);
             bound.files += bound.files / 4;
+        }
+        if demand.purpose == Purpose::Image {
+            bound.bytes -= bound.bytes / 4;
+            bound.files -= bound.files / 4;
         }
         let used =
             self.usage.get(&(demand.owner_key.to_owned(), class)).copied().unwrap_or_default();

@@ -126,15 +126,21 @@ impl FileStore {
         Ok(ReceiverStream::new(stream))
     }
 
+    pub(super) async fn read_whole(&self, id: &ObjectId) -> Result<Vec<u8>, Status> {
+        let mut chunks = self.chunks(id).await?;
+        let mut bytes = Vec::new();
+        while let Some(data) = self.next(id, &mut chunks).await? {
+            bytes.extend(data);
+        }
+        Ok(bytes)
+    }
+
     async fn tails(&self, id: &ObjectId) -> Result<Arc<v1::OutputTails>, Status> {
         let cache = || self.tails.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, tails)) = cache().iter().find(|(cached, _)| cached == id) {
             return Ok(Arc::clone(tails));
         }
-        let (mut chunks, mut bytes) = (self.chunks(id).await?, Vec::new());
-        while let Some(data) = self.next(id, &mut chunks).await? {
-            bytes.extend(data);
-        }
+        let bytes = self.read_whole(id).await?;
         let tails = Arc::new(
             v1::OutputTails::decode(&*bytes)
                 .map_err(|error| Status::data_loss(error.to_string()))?,

@@ -1,10 +1,9 @@
 //! Compares the store's files with those that the records name.
 
-use super::{FileStore, index::Named};
+use super::{FileStore, images, index::Named};
 use crate::driver::CallError;
 use headroom_server::store::ObjectId;
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -25,9 +24,12 @@ impl FileStore {
     /// Returns when the records that it has read are durable.
     pub(super) async fn named(&self) -> Result<Named, CallError> {
         let read_at = Instant::now();
-        let files = self.driver.query_jobs(move |_, jobs, _| jobs.engine.named_files()).await?;
+        let read = self
+            .driver
+            .query_jobs(move |_, jobs, _| (jobs.engine.named_files(), images::named(&jobs.engine)));
+        let (files, images) = read.await?;
         let results = files.uploaded.iter().filter_map(|id| id.parse().ok()).collect();
-        let mut inputs = BTreeMap::new();
+        let mut inputs = self.files_of_images(images).await;
         for (uri, is_needed) in files.inputs {
             if let Some(Ok(id)) = ObjectId::of_uri(&uri) {
                 *inputs.entry(id).or_insert(false) |= is_needed;

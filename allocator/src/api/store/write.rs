@@ -4,12 +4,10 @@ use super::{
     FileStore,
     busy::BusyFile,
     index::Medium,
-    lock,
     quota::{Class, Demand, NoSpace, Purpose},
     to_status,
 };
 use crate::state::bucket::{BucketUpload, PART_BYTES};
-use headroom_jobs::engine::{UploadKind, UploadOrder};
 use headroom_proto::v1::{PutFileRequest, PutFileResponse};
 use headroom_server::{
     s3::URL_LIFETIME,
@@ -92,26 +90,6 @@ pub(super) fn superseded() -> Status {
 }
 
 impl FileStore {
-    /// The owner of what a node sends for an order, whose ticket is in the index.
-    pub(super) fn register_owner(&self, key: String, ticket: &[u8], order: &UploadOrder) -> Owner {
-        let is_result = matches!(order.kind, UploadKind::Output | UploadKind::Results);
-        let purpose = if is_result { Purpose::Result } else { Purpose::Checkpoint };
-        let owner =
-            Owner { key, name: Some(order.owner.clone()), purpose, ticket: Some(ticket.to_vec()) };
-        let mut owners = lock(&self.ticket_owners);
-        let index = self.index();
-        owners.retain(|ticket, _| index.tickets.contains_key(ticket));
-        owners.insert(ticket.to_vec(), owner.clone());
-        owner
-    }
-
-    pub(super) fn owner_of(&self, ticket: &[u8]) -> Result<Owner, Status> {
-        if !self.index().tickets.contains_key(ticket) {
-            return Err(superseded());
-        }
-        lock(&self.ticket_owners).get(ticket).cloned().ok_or_else(superseded)
-    }
-
     /// `direct`: the sender can take the file to a bucket.
     pub(super) async fn reserve<'a>(
         &'a self,

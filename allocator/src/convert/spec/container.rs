@@ -66,6 +66,10 @@ fn check_image(field: &dyn Fn(&str) -> String, image: &v1::SandboxImage) -> Resu
             image.reference.parse::<Reference>().map(drop).map_err(|error| wrong(what, error))?
         }
     }
+    at_most(field("container.image.mounts"), image.mounts.len(), MAX_PARTS)?;
+    for mount in &image.mounts {
+        mount.check().map_err(|error| wrong(field("container.image.mounts"), error))?;
+    }
     at_most(field("container.image.directories"), image.directories.len(), MAX_PARTS)
 }
 

@@ -37,7 +37,8 @@ pub(crate) fn restricts_users(attributes: &Attributes) -> bool {
 }
 
 /// The setting that keeps `user` off the node, if one does.
-pub(crate) fn refusing_setting(attributes: &Attributes, user: &str) -> Option<&'static str> {
+#[must_use]
+pub fn refusing_setting(attributes: &Attributes, user: &str) -> Option<&'static str> {
     if matches!(user, "root" | "0") && attributes.contains_key(ROOT) {
         return Some("allow_root");
     }

@@ -7,25 +7,28 @@
 use crate::{
     runtime::{
         containers::{SupervisorSpec, WORKING_DIR_ATTRIBUTE},
-        supervisor::user::TaskUser,
+        supervisor::{hosts, user::TaskUser},
     },
     sandbox::{
         cache_entry::{self, CONTENT},
         fetcher::image::OPAQUE,
     },
-    sys::{mount_api::clone_tree, safe_path, xattr},
+    sys::{
+        mount_api::{attach, attach_at, clone_tree, clone_tree_at, unshare_mounts},
+        safe_path, xattr,
+    },
 };
 use nix::{
-    fcntl::OFlag,
+    fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2},
     mount::{MsFlags, mount},
-    sys::stat::fstat,
-    unistd::{Gid, Uid, chdir},
+    sys::stat::{Mode, fstat, umask},
+    unistd::{Gid, Uid, chdir, fchdir},
 };
 use std::{
     fs::{self, File, Permissions},
     io::{self, Read as _},
     os::{
-        fd::{AsRawFd as _, OwnedFd},
+        fd::{AsFd, AsRawFd as _, OwnedFd},
         unix::fs::{PermissionsExt as _, lchown, symlink},
     },
     path::{Path, PathBuf},
@@ -34,15 +37,81 @@ use std::{
 /// The task is on the node's network.
 const NETWORK_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/hostname"];
 const MESOS_SANDBOX: &str = "/mnt/mesos/sandbox";
+/// An empty directory in the state directory, as an isolated task sees that.
+pub(super) const SUBCONTAINER_ROOT: &str = "subcontainer";
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
 
 /// What the task sees of its node's view, at the same paths.
-#[derive(Default)]
 pub(super) struct Shown {
     /// Each with whether it is a directory.
     pub(super) mounts: Vec<(PathBuf, bool)>,
     /// Each with its target.
     pub(super) links: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Shown {
+    pub(super) fn of_kernel() -> Self {
+        Self {
+            mounts: ["/dev", "/proc", "/sys"].map(|path| (path.into(), true)).into(),
+            links: Vec::new(),
+        }
+    }
+}
+
+/// An image's overlay, and where it is mounted in the view of its task.
+pub(in crate::runtime::supervisor) struct OwnRoot {
+    pub(super) overlay: OwnedFd,
+    pub(super) path: PathBuf,
+    pub(super) shown: Shown,
+}
+
+impl OwnRoot {
+    /// For one process of a running task. This process moves into a mount namespace of its own. `private`: a new
+    /// directory for what it changes.
+    pub(in crate::runtime::supervisor) fn of_subcontainer(
+        layers: &[PathBuf],
+        (state, private): (&Path, &Path),
+        (launch, user): (&SupervisorSpec, Option<&TaskUser>),
+    ) -> io::Result<Self> {
+        unshare_mounts()?;
+        umask(Mode::from_bits_truncate(0o022));
+        let mut shown = Shown::of_kernel();
+        let path = if launch.spec.isolation.is_some() {
+            // An isolated task sees only its own files there.
+            let state = fs::canonicalize(state)?;
+            shown.mounts.push((state.clone(), true));
+            state.join(SUBCONTAINER_ROOT)
+        } else {
+            shown.mounts.push((fs::canonicalize(&launch.sandbox)?, true));
+            private.join("root")
+        };
+        Ok(Self { overlay: create(layers, private, &shown, (launch, user))?, path, shown })
+    }
+
+    /// Mounts it with what it shows of the view, and makes it the working directory of this process.
+    pub(in crate::runtime::supervisor) fn mount(&self, user: Option<&TaskUser>) -> io::Result<()> {
+        let copy = |(path, _): &(PathBuf, bool)| {
+            let open = || open_without_links(AT_FDCWD, path);
+            let opened = open().or_else(|_| TaskUser::with_file_access(user, open));
+            let opened = opened.map_err(|errno| at(path)(errno.into()))?;
+            Ok((below(Path::new("."), path), clone_tree_at(opened, Path::new(""))?))
+        };
+        let trees = self.shown.mounts.iter().map(copy).collect::<io::Result<Vec<_>>>()?;
+        attach(&self.overlay, &self.path)?;
+        for (path, tree) in trees {
+            attach_at(&tree, open_without_links(&self.overlay, &path)?, Path::new(""))?;
+        }
+        Ok(fchdir(&self.overlay)?)
+    }
+}
+
+pub(super) fn open_without_links(above: impl AsFd, path: &Path) -> nix::Result<OwnedFd> {
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC);
+    openat2(above, path, how.resolve(ResolveFlag::RESOLVE_NO_SYMLINKS))
+}
+
+pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// `path` as a process with this root directory means it.
@@ -72,7 +141,8 @@ pub(super) fn create(
         },
     )?;
     chdir(&root)?;
-    safe_path::as_owner(Some(owner), || complete(launch, owner))?;
+    let hosts = launch.spec.hosts_file().map(fs::read).transpose()?;
+    safe_path::as_owner(Some(owner), || complete(launch, hosts.as_deref(), owner))?;
     if let Some(dir) = launch.spec.overlaid_working_dir() {
         overlay_sandbox(&root, dir, &launch.sandbox, private).map_err(|error| {
             io::Error::other(format!("cannot mount its sandbox at {}: {error}", dir.display()))
@@ -157,7 +227,11 @@ fn mount_overlay(lower: &[OwnedFd], upper: &Path, work: &Path, root: &Path) -> i
 }
 
 /// Adds the node's resolver, the task's account and its working directory to the image in this directory.
-fn complete(launch: &SupervisorSpec, (uid, gid): (Uid, Gid)) -> io::Result<()> {
+fn complete(
+    launch: &SupervisorSpec,
+    hosts: Option<&[u8]>,
+    (uid, gid): (Uid, Gid),
+) -> io::Result<()> {
     let root = OwnedFd::from(File::open(".")?);
     let replace = |path: &str, content: &[u8]| {
         let path = below(Path::new("."), path);
@@ -167,8 +241,11 @@ fn complete(launch: &SupervisorSpec, (uid, gid): (Uid, Gid)) -> io::Result<()> {
     for path in NETWORK_FILES {
         fs::read(path).map_or(Ok(()), |content| replace(path, &content))?;
     }
+    hosts.map_or(Ok(()), |content| replace(hosts::OF_NODE, content))?;
     let name = launch.spec.user.as_deref().unwrap_or("root");
-    let home = launch.home.as_ref().unwrap_or(&launch.sandbox).display();
+    let home =
+        launch.spec.env.get("HOME").filter(|home| !home.contains([':', '\n'])).map(Path::new);
+    let home = home.or(launch.home.as_deref()).unwrap_or(&launch.sandbox).display();
     // Of two lines with one number, the first counts.
     let passwd = format!(
         "{name}:x:{uid}:{gid}::{home}:/bin/sh\n{}",

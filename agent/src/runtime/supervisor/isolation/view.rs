@@ -5,21 +5,21 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::AT_FDCWD;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::{Mode, SFlag, mkdirat, mknodat, umask};
 
-use super::image_root::{self, Shown, below};
+use super::image_root::{self, OwnRoot, SUBCONTAINER_ROOT, Shown, at, open_without_links};
 use super::node_mounts::{MountTable, NodeMounts, detach};
 use super::reuse::Reuse;
 use crate::runtime::containers::batch::shares_container;
 use crate::runtime::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
-use crate::runtime::supervisor::user::TaskUser;
+use crate::runtime::supervisor::{hosts, user::TaskUser};
 use crate::sandbox::cache_entry::CONTENT;
 use crate::sys::mount_api::{
     attach, attach_at, can_isolate, clone_tree, clone_tree_at, set_read_only,
@@ -84,15 +84,7 @@ struct View {
     node_root: File,
     /// Keep the node from unmounting what the kernel could not take from the task.
     held: Vec<OwnedFd>,
-    image: Option<Image>,
-}
-
-/// The root directory of a task with an image.
-struct Image {
-    overlay: OwnedFd,
-    /// Where it is mounted in the view.
-    path: PathBuf,
-    shown: Shown,
+    image: Option<OwnRoot>,
 }
 
 /// Moves this process into new mount and IPC namespaces, and fills them. The error is a sentence.
@@ -189,6 +181,17 @@ impl View {
         if let Some(cache) = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_ref()) {
             view.add(cache, |_| Ok(Content::MountPoint))?;
         }
+        if let Some(file) = launch.spec.hosts_file() {
+            view.add(Path::new(hosts::OF_NODE), |_| copy_of(file, false))?;
+        }
+        if launch.spec.starts_containers {
+            let path = fs::canonicalize(layout.state())?.join(SUBCONTAINER_ROOT);
+            view.layers.push(Layer {
+                path: path.clone(),
+                real: path,
+                content: Content::MountPoint,
+            });
+        }
         if launch.spec.image.is_some() {
             let state = fs::canonicalize(layout.state())?;
             let shown = view.shown_in_image(&state);
@@ -200,7 +203,7 @@ impl View {
                 real: path.clone(),
                 content: Content::MountPoint,
             });
-            view.image = Some(Image { overlay, path, shown });
+            view.image = Some(OwnRoot { overlay, path, shown });
         }
         set_read_only(File::open("/")?, true)?;
         Ok(view)
@@ -208,8 +211,7 @@ impl View {
 
     /// The kernel's file systems, what is shared, and the state directory with only the task's own files in it.
     fn shown_in_image(&self, state: &Path) -> Shown {
-        let mut shown = Shown::default();
-        shown.mounts.extend(["/dev", "/proc", "/sys"].map(|path| (path.into(), true)));
+        let mut shown = Shown::of_kernel();
         for layer in self.layers.iter().filter(|layer| layer.is_shared() || layer.real == state) {
             let is_file = matches!(layer.content, Content::Shared { is_dir: false, .. });
             shown.mounts.push((layer.real.clone(), !is_file));
@@ -220,23 +222,6 @@ impl View {
         shown.mounts.sort();
         shown.mounts.dedup_by(|inner, outer| inner.0.starts_with(&outer.0));
         shown
-    }
-
-    /// Mounts the image in the finished view, and makes it the working directory of this process.
-    fn mount_image(&self, Image { overlay, path: root, shown }: Image) -> io::Result<PathBuf> {
-        let copy = |(path, _): &(PathBuf, bool)| {
-            let opened = self
-                .as_root_or_user(|| Ok(open_without_links(AT_FDCWD, path)?))
-                .map_err(at(path))?;
-            Ok((below(Path::new("."), path), clone_tree_at(opened, Path::new(""))?))
-        };
-        let trees = shown.mounts.iter().map(copy).collect::<io::Result<Vec<_>>>()?;
-        attach(&overlay, &root)?;
-        for (path, tree) in trees {
-            attach_at(&tree, open_without_links(&overlay, &path)?, Path::new(""))?;
-        }
-        nix::unistd::fchdir(&overlay)?;
-        Ok(root)
     }
 
     fn as_user<T>(&self, act: impl FnOnce() -> T) -> T {
@@ -373,7 +358,11 @@ impl View {
             set_read_only(&tree, true).and_then(|()| attach(&tree, path))?;
         }
         hidden.iter().try_for_each(|(_, dir)| set_read_only(dir, false))?;
-        let image_root = self.image.take().map(|image| self.mount_image(image)).transpose()?;
+        let image_root = self
+            .image
+            .take()
+            .map(|root| root.mount(self.user.as_ref()).map(|()| root.path))
+            .transpose()?;
         let is_reusable = shares_container(&launch.spec.id)
             && image_root.is_none()
             && self.user.as_ref().is_some_and(|user| !user.ids().0.is_root())
@@ -518,11 +507,6 @@ fn has_only_links_of_root(path: &Path) -> bool {
     steps.filter(fs::Metadata::is_symlink).map(|link| link.uid()).max() == Some(0)
 }
 
-fn open_without_links(above: impl AsFd, path: &Path) -> nix::Result<OwnedFd> {
-    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC);
-    openat2(above, path, how.resolve(ResolveFlag::RESOLVE_NO_SYMLINKS))
-}
-
 fn unreadable(private: &Path) -> io::Result<Content> {
     let file = private.join("unreadable");
     File::create(&file)?.set_permissions(Permissions::from_mode(0o000))?;
@@ -548,10 +532,6 @@ fn resolver_in_run(target: PathBuf) -> Option<PathBuf> {
 
 fn make_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)
-}
-
-fn at(path: &Path) -> impl Fn(io::Error) -> io::Error + '_ {
-    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]

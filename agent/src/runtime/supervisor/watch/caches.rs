@@ -5,7 +5,10 @@ use crate::{
     runtime::{
         caches::{HeldImage, hold_packages},
         containers::{Command, Layout},
-        supervisor::{IMAGE_FILE, fetch::await_image},
+        supervisor::{
+            IMAGE_FILE,
+            fetch::{await_image, warn_without_driver},
+        },
     },
     state::checkpoint,
 };
@@ -33,6 +36,12 @@ impl Watch {
         }
         let Some(image) = &self.image else { return Ok(()) };
         self.launch.spec.apply_image(&image.config);
+        if let Some(pipes) = &self.pipes {
+            warn_without_driver(
+                &self.launch.spec,
+                pipes.writers()[usize::from(!self.launch.spec.one_output)],
+            );
+        }
         if self.launch.spec.command == Command::Argv(Vec::new()) {
             return Err("its image has no default command; name one".to_owned());
         }

@@ -1,11 +1,11 @@
-//! What a rank of a gang has beside its command: the hostfile, and a helper for MPI.
+//! What a rank of a gang has beside its command: its hosts and hostfile, and a helper for MPI.
 
 use super::Watch;
 use crate::{
     runtime::{
         outputs::Outputs,
         supervisor::{
-            TaskUser,
+            TaskUser, hosts,
             plan::Plan,
             pmi::{Aborts, Helper},
         },
@@ -77,6 +77,17 @@ impl Watch {
         if let Some(pid) = self.pmi_process.take() {
             let _ = kill(pid, Signal::SIGKILL);
         }
+    }
+
+    /// Docker writes its containers' own.
+    pub(super) fn write_hosts(&mut self) -> io::Result<()> {
+        let is_process = self.launch.spec.docker.is_none();
+        if let Some(job) =
+            self.launch.spec.job.as_mut().filter(|job| is_process && !job.hosts.is_empty())
+        {
+            job.hosts_file = hosts::write(&self.dir, &job.hosts)?;
+        }
+        Ok(())
     }
 
     /// Replaces a fetched file of that name.

@@ -6,7 +6,7 @@ use super::{
     manifest::{Layer, Manifest, SEVERAL_IMAGES, Source, hash, read_document},
 };
 use crate::sys::reader_at::ReaderAt;
-use oci_spec::image::ImageConfiguration;
+use oci_spec::image::{Arch, ImageConfiguration};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
@@ -101,7 +101,7 @@ fn normalize(path: &Path) -> PathBuf {
 impl Source for Archive {
     fn manifest(&self) -> Result<Manifest, ImageError> {
         if let Ok(index) = self.entry("index.json") {
-            return Manifest::follow(read_document(index)?, |_, hash| {
+            return Manifest::follow(read_document(index)?, &Arch::default(), |_, hash| {
                 read_document(self.blob(hash)?)
             });
         }
@@ -122,6 +122,7 @@ impl Source for Archive {
         Manifest::new(
             image.layers.iter().enumerate().map(layer).collect::<Result<_, ImageError>>()?,
             &config,
+            &Arch::default(),
         )
     }
 

@@ -2,7 +2,7 @@
 
 use crate::sys::full_disk;
 use headroom_agent_core::failure::FailureCause;
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, time::Duration};
 use thiserror::Error;
 
 #[derive(Debug, Error)]
@@ -16,24 +16,40 @@ pub(crate) enum ImageError {
          http:// before the image's name"
     )]
     Tls { origin: String, problem: String },
+    #[error(
+        "the certificate of {origin} is marked as an authority's; make it with `-addext basicConstraints=CA:false`"
+    )]
+    AuthorityAsServer { origin: String },
+    #[error(
+        "the node keeps lent work from {origin}; its operator can add to allowed_host_ports or allowed_networks"
+    )]
+    Filtered { origin: String },
     #[error("its download has stalled or broken off ({0}); try again")]
     Interrupted(String),
     #[error(
-        "the registry answers {0}: it has no such image, or the image is private; check the name, or `docker login`"
+        "the registry answers {status}{reason}: it has no such image, or the image is private; check the name, or \
+         `docker login`"
     )]
-    NeedsLogin(u16),
+    NeedsLogin { status: u16, reason: String },
     #[error(
-        "the registry answers {0}: it refuses your login for this image; check the name, and `docker login` again"
+        "the registry answers {status}{reason}: it refuses your login for this image; check the name, and \
+         `docker login` again"
     )]
-    LoginRefused(u16),
+    LoginRefused { status: u16, reason: String },
     #[error("the registry answers 404: it has no such image or tag; check the name")]
     NotFound,
+    /// `limit`: so many pulls in so many seconds.
     #[error(
-        "the registry answers 429: it limits the number of pulls; try again later, or `docker login`"
+        "the registry answers 429: it limits the number of pulls{}; try again {}, `docker login`, or have the nodes \
+         set registry_mirror",
+        .limit.map(|(pulls, seconds)| format!(" to {pulls} in {} minutes", seconds / 60)).unwrap_or_default(),
+        .retry_after.map_or("later".to_owned(), |pause| format!("in {} minutes", pause.as_secs().div_ceil(60)))
     )]
-    RateLimited,
-    #[error("the registry answers {0}; ask its operator")]
-    Status(u16),
+    RateLimited { limit: Option<(u64, u64)>, retry_after: Option<Duration> },
+    #[error("the registry answers {status}{reason}; ask its operator")]
+    Status { status: u16, reason: String },
+    #[error("the cluster's store has failed: {0}")]
+    Store(String),
     #[error("the registry wants your login at {0:?}, which has no TLS; ask its operator")]
     InsecureRealm(String),
     #[error("it is for {found}, and this node is {own}; build it with --platform {own}")]
@@ -63,13 +79,19 @@ impl From<nix::Error> for ImageError {
 }
 
 impl ImageError {
+    /// Whether another node may get further.
+    pub(crate) const fn is_of_this_node(&self) -> bool {
+        matches!(self, Self::Unreachable { .. } | Self::Tls { .. } | Self::Filtered { .. })
+    }
+
     /// `Some`: a later try may succeed.
     pub(crate) fn cause(&self) -> Option<FailureCause> {
         match self {
             Self::Unreachable { .. }
             | Self::Interrupted(_)
-            | Self::RateLimited
-            | Self::Status(500..) => Some(FailureCause::InputUnavailable),
+            | Self::RateLimited { .. }
+            | Self::Store(_)
+            | Self::Status { status: 500.., .. } => Some(FailureCause::InputUnavailable),
             Self::Io(error) => full_disk::cause(error),
             _ => None,
         }

@@ -1,5 +1,6 @@
 //! Decompresses and checks a layer while it arrives, within the limits of its image.
 
+mod sparse;
 mod tree;
 
 pub(crate) use tree::OPAQUE;
@@ -13,7 +14,7 @@ use headroom_agent_core::disk_space::Space;
 use headroom_server::store::{Hasher, check_space};
 use nix::sys::statvfs::statvfs;
 use std::{
-    io::{self, BufReader, Cursor, Read},
+    io::{self, BufReader, Cursor, Read, Write},
     path::Path,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
@@ -73,6 +74,15 @@ impl Progress {
         self.check_size(total_bytes.saturating_add(cached_bytes))
     }
 
+    /// The store has its own limits.
+    pub(super) fn begin_copy(&self, total_bytes: u64) {
+        self.total_bytes.store(total_bytes, Relaxed);
+    }
+
+    pub(super) fn advance(&self, bytes: u64) {
+        self.done_bytes.fetch_add(bytes, Relaxed);
+    }
+
     pub(super) fn cancel(&self) {
         self.is_cancelled.store(true, Relaxed);
     }
@@ -112,7 +122,7 @@ impl<R: Read> Read for Download<'_, R> {
             false => self.source.read(buffer),
         };
         match &read {
-            Ok(length) => _ = self.progress.done_bytes.fetch_add(*length as u64, Relaxed),
+            Ok(length) => self.progress.advance(*length as u64),
             Err(error) => _ = self.error.get_or_insert_with(|| error.to_string()),
         }
         read
@@ -143,6 +153,25 @@ pub(super) fn decompress<'a>(mut data: impl Read + 'a) -> io::Result<Box<dyn Rea
         start if start.starts_with(GZIP) => Box::new(MultiGzDecoder::new(data)),
         _ => Box::new(data),
     })
+}
+
+/// Copies a layer as it is. The inner error is that of `to`.
+pub(super) fn copy(
+    source: impl Read,
+    layer: &Layer,
+    to: &mut dyn Write,
+    progress: &Progress,
+) -> Result<io::Result<()>, ImageError> {
+    let download = Download { source: source.take(layer.bytes), progress, error: None };
+    let mut packed = Hashing(download, Some(Hasher::default()));
+    let copied = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, &mut packed), to);
+    match (packed, copied) {
+        (Hashing(Download { error: Some(problem), .. }, _), _) => {
+            Err(ImageError::Interrupted(problem))
+        }
+        (Hashing(_, Some(hasher)), Ok(_)) => check_hash(&layer.sha256, hasher.sha256()).map(Ok),
+        (_, copied) => Ok(copied.map(drop)),
+    }
 }
 
 /// Unpacks a layer into the empty directory `root`. Returns the space that it takes.

@@ -1,4 +1,4 @@
-//! Follows an image's index and manifest to the layers and settings for this node's platform.
+//! Follows an image's index and manifest to the layers and settings for a platform.
 
 use super::error::ImageError;
 use headroom_server::store::sha256;
@@ -43,6 +43,11 @@ pub(crate) struct ImageConfig {
     pub(crate) entrypoint: Vec<String>,
     pub(crate) cmd: Vec<String>,
     pub(crate) working_dir: String,
+    #[serde(default)]
+    pub(crate) user: String,
+    /// The home of that user, if the image has put something there.
+    #[serde(default)]
+    pub(crate) home: Option<String>,
 }
 
 /// The part of a registry's API that has a document.
@@ -56,28 +61,34 @@ impl Manifest {
     /// `top`: an index or a manifest. `get` reads a document by its hash.
     pub(super) fn follow(
         mut top: Vec<u8>,
+        architecture: &Arch,
         get: impl Fn(Document, &str) -> Result<Vec<u8>, ImageError>,
     ) -> Result<Self, ImageError> {
         let get = |kind, descriptor: &Descriptor| {
             let expected = hash(descriptor.digest())?;
             let document = get(kind, &expected)?;
-            check_hash(&expected, sha256(&*document)?).map(|()| document)
+            check_document(&expected, &document).map(|()| document)
         };
         for _ in 0..MAX_NESTED_INDEXES {
             let Ok(index) = serde_json::from_slice::<ImageIndex>(&top) else { break };
-            top = get(Document::Manifest, choose(index.manifests())?)?;
+            top = get(Document::Manifest, choose(index.manifests(), architecture)?)?;
         }
         let manifest: ImageManifest = serde_json::from_slice(&top)?;
         let layer = |it: &Descriptor| {
             hash(it.digest()).map(|sha256| Layer { sha256, bytes: it.size(), legacy_path: None })
         };
         let layers = manifest.layers().iter().map(layer).collect::<Result<_, _>>()?;
-        Self::new(layers, &serde_json::from_slice(&get(Document::Config, manifest.config())?)?)
+        let config = serde_json::from_slice(&get(Document::Config, manifest.config())?)?;
+        Self::new(layers, &config, architecture)
     }
 
-    pub(super) fn new(layers: Vec<Layer>, image: &ImageConfiguration) -> Result<Self, ImageError> {
-        if !is_native(image.os(), image.architecture()) {
-            return Err(foreign(format!("{}/{}", image.os(), image.architecture())));
+    pub(super) fn new(
+        layers: Vec<Layer>,
+        image: &ImageConfiguration,
+        own: &Arch,
+    ) -> Result<Self, ImageError> {
+        if *image.os() != Os::Linux || image.architecture() != own {
+            return Err(foreign(format!("{}/{}", image.os(), image.architecture()), own));
         }
         if !(1..=MAX_LAYERS).contains(&layers.len()) {
             return Err(ImageError::Unsupported(
@@ -89,22 +100,20 @@ impl Manifest {
             entrypoint: config.entrypoint().clone().unwrap_or_default(),
             cmd: config.cmd().clone().unwrap_or_default(),
             working_dir: config.working_dir().clone().unwrap_or_default(),
+            user: config.user().clone().unwrap_or_default(),
+            home: None,
         });
         Ok(Self { layers, config: config.unwrap_or_default() })
     }
 }
 
-fn is_native(os: &Os, architecture: &Arch) -> bool {
-    *os == Os::Linux && *architecture == Arch::default()
+fn foreign(found: String, own: &Arch) -> ImageError {
+    ImageError::Platform { found, own: format!("linux/{own}") }
 }
 
-fn foreign(found: String) -> ImageError {
-    ImageError::Platform { found, own: format!("linux/{}", Arch::default()) }
-}
-
-fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
+fn choose<'a>(manifests: &'a [Descriptor], own: &Arch) -> Result<&'a Descriptor, ImageError> {
     let platforms = || manifests.iter().filter_map(|it| Some((it, it.platform().as_ref()?)));
-    let native = platforms().filter(|(_, it)| is_native(it.os(), it.architecture()));
+    let native = platforms().filter(|(_, it)| *it.os() == Os::Linux && it.architecture() == own);
     // A higher variant needs more of the CPU.
     match (native.min_by_key(|(_, it)| it.variant()), manifests) {
         (Some((manifest, _)), _) => Ok(manifest),
@@ -114,7 +123,8 @@ fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
         _ => {
             let name = |(_, it): (_, &Platform)| format!("{}/{}", it.os(), it.architecture());
             let names = platforms().map(name).filter(|name| name != "unknown/unknown");
-            Err(names.reduce(|all, name| all + ", " + &name).map_or(SEVERAL_IMAGES, foreign))
+            let names = names.reduce(|all, name| all + ", " + &name);
+            Err(names.map_or(SEVERAL_IMAGES, |names| foreign(names, own)))
         }
     }
 }
@@ -126,6 +136,18 @@ pub(super) fn hash(digest: &Digest) -> Result<String, ImageError> {
             "it has digests other than sha256; push it again with those",
         )),
     }
+}
+
+pub(super) fn check_document(expected: &str, document: &[u8]) -> Result<(), ImageError> {
+    // The digest of such a manifest leaves its signature out, so it would look damaged.
+    if serde_json::from_slice::<serde_json::Value>(document)
+        .is_ok_and(|it| it["schemaVersion"] == 1)
+    {
+        return Err(ImageError::Unsupported(
+            "it has a manifest of schema 1, which Docker has given up; convert it with `skopeo copy --format v2s2`",
+        ));
+    }
+    check_hash(expected, sha256(document)?)
 }
 
 pub(super) fn check_hash(expected: &str, found: String) -> Result<(), ImageError> {

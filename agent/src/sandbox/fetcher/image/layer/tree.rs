@@ -3,6 +3,7 @@
 //! The kernel resolves every path with that directory as its root, and no last component is followed. So no link leads
 //! out. Owners and extended attributes are not restored.
 
+use super::sparse::SparseFile;
 use crate::{
     sandbox::{fetcher::image::error::ImageError, removal::remove_tree},
     sys::{safe_path, xattr},
@@ -60,7 +61,11 @@ impl Tree {
         entry: &mut Entry<'_, impl Read>,
     ) -> Result<Option<Omission>, ImageError> {
         let kind = entry.header().entry_type();
-        let path = entry.path()?.into_owned();
+        let sparse = SparseFile::of(entry)?;
+        let path = match &sparse {
+            Some(sparse) => sparse.path.clone(),
+            None => entry.path()?.into_owned(),
+        };
         let refused = |problem| ImageError::Entry { path: path.clone(), problem };
         if climbs(&path) {
             return Err(refused("leads out of the image"));
@@ -105,6 +110,9 @@ impl Tree {
             _ => {
                 let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL;
                 let mut file = File::from(replace(&dir, name, || openat(&dir, name, flags, mode))?);
+                if let Some(sparse) = sparse {
+                    sparse.write(&mut *entry, &file)?;
+                }
                 while let length @ 1.. = entry.read(&mut self.buffer)? {
                     file.write_all(&self.buffer[..length])?;
                 }

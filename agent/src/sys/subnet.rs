@@ -19,7 +19,7 @@ const ALL_BITS: u8 = 128;
 
 impl Subnet {
     /// The network of `address` whose prefix has this many bits, counted in the address's own family.
-    pub(super) fn new(address: IpAddr, bits: u8) -> Self {
+    pub(crate) fn new(address: IpAddr, bits: u8) -> Self {
         let (address, bits) = match address {
             IpAddr::V4(address) => (address.to_ipv6_mapped(), bits + MAPPED_BITS),
             IpAddr::V6(address) => (address, bits),
@@ -28,19 +28,19 @@ impl Subnet {
     }
 
     /// The network of only this address.
-    pub(super) fn single(address: IpAddr) -> Self {
+    pub(crate) fn single(address: IpAddr) -> Self {
         Self::new(address, most_bits(address))
     }
 
-    pub(super) const fn address(self) -> Ipv6Addr {
+    pub(crate) const fn address(self) -> Ipv6Addr {
         self.address
     }
 
-    pub(super) const fn bits(self) -> u8 {
+    pub(crate) const fn bits(self) -> u8 {
         self.bits
     }
 
-    pub(super) fn contains(self, other: Self) -> bool {
+    pub(crate) fn contains(self, other: Self) -> bool {
         self.bits <= other.bits
             && other.address.to_bits() & mask(self.bits) == self.address.to_bits()
     }
