@@ -19,6 +19,15 @@ impl ImageRegistries {
     /// Hub. On the laptop, `ann` has the functions of `tests/images/profile.sh`, and a login in `~/login`.
     #[must_use]
     pub fn start(installed: &[(&Path, &str)]) -> Option<(ReferenceCluster, Self)> {
+        Self::for_nodes(2, installed)
+    }
+
+    /// As [`Self::start`], with machines for so many nodes.
+    #[must_use]
+    pub fn for_nodes(
+        node_count: usize,
+        installed: &[(&Path, &str)],
+    ) -> Option<(ReferenceCluster, Self)> {
         if !["docker-registry", "umoci", "skopeo", "busybox", "openssl"]
             .into_iter()
             .all(is_installed)
@@ -29,7 +38,7 @@ impl ImageRegistries {
             return None;
         }
         let tests = [(Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests")];
-        let cluster = ReferenceCluster::without_nodes(&[&tests, installed].concat())?;
+        let cluster = ReferenceCluster::new(node_count, &[&tests, installed].concat())?;
         let servers = cluster.operator().spawn(&format!(
             "echo '{USER}:{HASH}' > users; exec bash /mnt/tests/images/registries.sh {AUTH}"
         ));

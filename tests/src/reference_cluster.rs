@@ -81,7 +81,9 @@ impl ReferenceCluster {
         Self::new(2, installed)
     }
 
-    fn new(node_count: usize, installed: &[(&Path, &str)]) -> Option<Self> {
+    /// As [`Self::without_nodes`], with machines for so many.
+    #[must_use]
+    pub fn new(node_count: usize, installed: &[(&Path, &str)]) -> Option<Self> {
         let names = machine_names(node_count);
         let network = can_run().then(|| Network::new(names.len() as u8))?;
         network.allow_only_port(0, PORT);

@@ -3,7 +3,10 @@
 mod bad_input;
 mod caches;
 mod debian;
+mod environment;
 mod other_clients;
+mod registries;
+mod store;
 mod working_dir;
 
 use headroom_tests::{ImageRegistries, ReferenceCluster};
@@ -133,7 +136,7 @@ fn a_pull_is_lent_work_without_privileges_and_survives_its_task_and_its_agent() 
         cluster.daemon_pids()[0]
     ));
     for words in [
-        "Uid:\t41001\t41001\t41001",
+        "Uid:\t65534\t65534\t65534",
         "CapPrm:\t0000000000000000",
         "NoNewPrivs:\t1",
         "revocable/puller",

@@ -5,7 +5,7 @@ use headroom_tests::{Docker, ImageRegistries};
 
 #[test]
 #[ignore = "cargo xtask test images"]
-fn a_hundred_tasks_pull_each_layer_once_on_each_node() {
+fn a_hundred_tasks_pull_each_layer_once() {
     let (cluster, _registries) = ImageRegistries::with_python();
     let token = cluster.operator().out("headroom token create plain --role '*' --user bob");
     let line = format!(
@@ -19,7 +19,7 @@ fn a_hundred_tasks_pull_each_layer_once_on_each_node() {
     let squares = Vec::from_iter((1..=100).map(|index| (index * index).to_string()));
     assert_eq!(cluster.laptop.shell("bob").out(&line), squares.join("\n"));
     // Two layers and the configuration.
-    assert_eq!(downloads(&cluster), "1 1 1 1 1 1");
+    assert_eq!(downloads(&cluster), "1 1 1");
 }
 
 /// What docs/reference/images.md lists as the node's or the task's own.
