@@ -41,7 +41,7 @@ fn spark4_authenticates_its_executors() {
         return;
     }
     let spark = Spark::find();
-    let cluster = Cluster::up(&Settings::quick().agent("cpus = 4.0\n"));
+    let cluster = Cluster::up(&Settings::quick().agent("cpus = 64.0\n"));
     let settings = [
         "spark.authenticate=true",
         "spark.authenticate.secret=of-this-test",

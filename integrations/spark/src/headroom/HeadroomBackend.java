@@ -4,6 +4,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.spark.SparkContext;
 import org.apache.spark.resource.ResourceProfile;
 import org.apache.spark.rpc.RpcAddress;
@@ -29,6 +30,8 @@ final class HeadroomBackend extends CoarseGrainedSchedulerBackend implements Lau
     private static final int MAX_FAILURES = 10;
     /** How long the tasks of a disconnected executor wait for the cause. */
     private static final long EXIT_TIMEOUT_S = 30;
+    /** Spark checks every 15 s, unless it is set otherwise. */
+    private static final long BARRIER_TIMEOUT_S = 120;
 
     private final SparkContext context;
     private final TaskSchedulerImpl scheduler;
@@ -169,7 +172,21 @@ final class HeadroomBackend extends CoarseGrainedSchedulerBackend implements Lau
             } catch (Exception noJobRuns) {
                 LOG.debug("no job was running", noJobRuns);
             }
+            failBarrierJobs();
             context.stop();
         }).start();
+    }
+
+    /** A stopped context never answers a barrier job that waits for slots. So its next check has to be its last. */
+    private void failBarrierJobs() {
+        if (context.dagScheduler() == null) {
+            return;
+        }
+        var checks = context.dagScheduler().barrierJobIdToNumTasksCheckFailures();
+        long deadlineNs = System.nanoTime() + TimeUnit.SECONDS.toNanos(BARRIER_TIMEOUT_S);
+        while (!checks.isEmpty() && System.nanoTime() - deadlineNs < 0) {
+            checks.replaceAll((job, count) -> Integer.MAX_VALUE / 2);
+            LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(100));
+        }
     }
 }

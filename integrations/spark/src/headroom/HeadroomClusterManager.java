@@ -20,7 +20,7 @@ public final class HeadroomClusterManager implements ExternalClusterManager {
 
     @Override
     public TaskScheduler createTaskScheduler(SparkContext context, String master) {
-        return new TaskSchedulerImpl(context);
+        return new HeadroomScheduler(context);
     }
 
     @Override

@@ -39,7 +39,8 @@ final class Offered {
                 ObjectNode taken = resource.deepCopy();
                 taken.putObject("scalar").put("value", part);
                 into.add(taken);
-                ((ObjectNode) resource).putObject("scalar").put("value", value(resource) - part);
+                double rest = value(resource) - part;
+                ((ObjectNode) resource).putObject("scalar").put("value", rest);
                 missing -= part;
             }
         }
