@@ -2,9 +2,10 @@
 # Arguments: SPARK_HOME, JAVA_HOME and the library of Python. Makes images of them, and pushes them to this machine's
 # registry. Their layers are not compressed, which would take longer than the tests.
 #
-#   spark         Spark, Java and Python
-#   without-java  the same without Java
-#   other-spark   Java, and a directory that has only the name of another Spark's jar
+#   spark          Spark, Java and Python
+#   without-java   the same without Java
+#   without-glibc  only a static BusyBox
+#   other-spark    Java, and a directory that has only the name of another Spark's jar
 set -euo pipefail
 spark=$1 java=$2 python=$3
 mkdir -p spark-images/blobs/sha256 && cd spark-images
@@ -51,5 +52,6 @@ java=$(layer -C "$java" -h --ignore-failed-read --transform 's,^\.,opt/java,' \
 spark=$(layer -C "$spark" --transform 's,^,opt/spark/,' --exclude={'rocksdbjni*','kubernetes-*','breeze*'} bin jars python/lib)
 image spark "$base" "$java" "$spark"
 image without-java "$base" "$spark"
+image without-glibc "$(layer -C base bin/busybox bin/sh)"
 image other-spark "$base" "$java" "$(layer -C other .)"
 cd .. && rm -r spark-images

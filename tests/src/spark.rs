@@ -44,6 +44,12 @@ impl Spark {
         Self { environment, home, scheme }
     }
 
+    /// The directory that has Spark's commands for a user of its Python environment.
+    #[must_use]
+    pub fn bin(&self) -> PathBuf {
+        self.environment.join("bin")
+    }
+
     /// One of Spark's commands, to run in this directory.
     #[must_use]
     pub fn command(&self, name: &str, dir: &Path) -> Command {

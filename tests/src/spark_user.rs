@@ -56,7 +56,7 @@ impl SparkUser {
         machine.shell("root").out(&format!("mkdir {bin}; cp -L /usr/bin/python3 {bin}"));
         let shell = machine.shell(self.name);
         shell.out("mkdir project; echo 'PATH=~/tools/bin:~/tools/java/bin:~/tools/spark/bin:$PATH' >> .profile");
-        for name in ["etl.py", "notebook.py", "shuffle.py"] {
+        for name in ["etl.py", "held.py", "notebook.py", "shuffle.py"] {
             let text =
                 fs::read_to_string(source(&format!("spark/{name}"))).expect("an application");
             shell.write_file(&format!("project/{name}"), &text);

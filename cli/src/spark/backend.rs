@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use super::executor_job::{self, Cause, Exit};
 use super::installation::Spark;
-use super::{executor, job_plan};
+use super::{driver, executor, job_plan};
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job::print;
@@ -42,6 +42,7 @@ const MAX_JOBS_PER_CONNECTION: u64 = 500;
 const RESUBMIT_PAUSE: Duration = Duration::from_secs(5);
 /// How long the first executor waits before the user reads why.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a cancelled executor to delete its files.
 const CANCEL_GRACE_MS: u64 = 5_000;
@@ -159,7 +160,7 @@ struct Backend {
 impl Backend {
     async fn new(settings: Settings) -> Result<Self, Failure> {
         let output = Output::new(false, ColorChoice::Never);
-        let given = env::var("HEADROOM_ADDRESS").ok().filter(|address| !address.is_empty());
+        let given = env::var(driver::ADDRESS).ok().filter(|address| !address.is_empty());
         let given = given.map(|address| address.parse().map_err(Failure::Usage)).transpose()?;
         let client = retry::connect(&sign_in::resolve(given)?, None, output).await?;
         let spark = Spark::find()?;
@@ -306,7 +307,7 @@ impl Backend {
             {
                 return Err(failure);
             }
-            sleep(Duration::from_secs(1)).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
@@ -376,6 +377,6 @@ async fn cancel(client: Client, job: JobSelector) {
     while let Err(status) = client.jobs().cancel_job(request.clone()).await
         && client.error("cannot cancel an executor", &status).is_temporary()
     {
-        sleep(Duration::from_secs(1)).await;
+        sleep(RETRY_PAUSE).await;
     }
 }

@@ -26,6 +26,7 @@ use crate::output::Output;
 const PLUGIN: &[u8] = include_bytes!("../../../integrations/spark/prebuilt/headroom-spark.jar");
 /// Without an address, the plug-in has `spark-backend` submit its executors.
 const MASTER: &str = "spark+headroom://";
+pub(super) const ADDRESS: &str = "HEADROOM_ADDRESS";
 /// With these, Spark neither listens at a name nor hands it out. Names may be unknown elsewhere, or lead to loopback.
 pub(super) const ADDRESS_VARIABLES: [&str; 2] = ["SPARK_LOCAL_IP", "SPARK_LOCAL_HOSTNAME"];
 
@@ -40,7 +41,13 @@ pub(super) fn exec(submission: &Submission, address: &Allocators) -> SparkError 
 }
 
 fn command(submission: &Submission, address: &Allocators) -> Result<Command, SparkError> {
-    let mut command = Spark::find()?.command("spark-submit");
+    let spark = Spark::find()?;
+    // One that was installed by hand comes first on the class path.
+    let installed = spark.home.join("jars/headroom-spark.jar");
+    if fs::read(&installed).is_ok_and(|bytes| bytes != PLUGIN) {
+        return Err(SparkError::OtherPlugin(installed));
+    }
+    let mut command = spark.command("spark-submit");
     command.args(arguments(submission)).envs(environment(submission, address)?);
     Ok(command)
 }
@@ -80,8 +87,12 @@ fn environment(
     let mut variables = BTreeMap::from([
         ("SPARK_SUBMIT_OPTS", options.trim_start().to_owned()),
         ("HEADROOM_BINARY", binary.display().to_string()),
-        ("HEADROOM_ADDRESS", address.to_string()),
     ]);
+    // The variable may have more than is ever printed of an address, such as a password.
+    let named = env::var(ADDRESS).ok().and_then(|text| text.parse::<Allocators>().ok());
+    if named.is_none_or(|named| named.to_string() != address.to_string()) {
+        variables.insert(ADDRESS, address.to_string());
+    }
     if ADDRESS_VARIABLES.iter().all(|name| variable(name).is_none())
         && let Some(own) = own_address(address)
     {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{env, fs};
 
-use headroom_client::{Allocators, directories};
+use headroom_client::{Allocators, directories, exit_code::NO_PROGRAM};
 
 use super::arguments::{Submission, size_mib};
 use super::error::SparkError;
@@ -72,7 +72,11 @@ pub(super) async fn run(
     let directory = directory.map(|directory| format!("--directory={directory}"));
     let arguments = directory.into_iter().chain(["--".to_owned()]).chain(submission.words());
     job_plan::set_command(&mut plan, COMMAND, arguments);
-    run::start(plan, &args.task, address, output).await
+    let code = run::start(plan, &args.task, address, output).await?;
+    if code == NO_PROGRAM && image.is_some() {
+        output::note(format_args!("headroom: check the image: {}", job_plan::NO_PROGRAM_HINT));
+    }
+    Ok(code)
 }
 
 fn properties(submission: &Submission) -> Result<String, SparkError> {

@@ -27,6 +27,10 @@ pub(super) enum SparkError {
         "{0} has no jars/spark-core_*.jar here; install Spark in a home that the nodes share, or use an --image that has Spark"
     )]
     NotSpark(PathBuf),
+    #[error(
+        "{0} is the plug-in of another release; remove it, because this command brings its own"
+    )]
+    OtherPlugin(PathBuf),
     #[error("{home} is Spark {version}; use Spark 3.5 or 4")]
     Unsupported { home: PathBuf, version: String },
     #[error(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headroom_client::exit_code::NO_PROGRAM;
 use headroom_proto::v1::{
     GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, Reason, TaskAttempt,
 };
@@ -9,11 +10,14 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::executor::CANNOT_START;
+use super::job_plan::NO_PROGRAM_HINT;
 use crate::client::Client;
 use crate::job_client;
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// An executor that has written so much did not fail at its start.
+const MAX_LOG_BYTES: u32 = 16 << 10;
 /// How many of a failed executor's last lines are in its message.
 const MAX_LOG_LINES: usize = 3;
 
@@ -72,12 +76,17 @@ async fn describe(client: &Client, job: &JobRecord) -> Exit {
         message += &format!(" on {}", attempt.hostname);
     }
     let log = if cause == Cause::Cluster { None } else { last_lines(client, &attempt).await };
-    for detail in [result.problem, attempt.message, log.unwrap_or_default()] {
+    let hint = if has_code(&attempt, NO_PROGRAM) { NO_PROGRAM_HINT } else { "" };
+    for detail in [&result.problem, &attempt.message, &log.unwrap_or_default(), hint] {
         if !detail.is_empty() {
             message += &format!(": {detail}");
         }
     }
     Exit { cause, message }
+}
+
+fn has_code(attempt: &TaskAttempt, exit_code: u8) -> bool {
+    attempt.exit_code == Some(exit_code.into())
 }
 
 fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
@@ -92,7 +101,7 @@ fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
         | Reason::FrameworkRemoved
         | Reason::MaxCompletionTime
         | Reason::Reconciliation => Cause::Cluster,
-        _ if attempt.exit_code == Some(CANNOT_START.into()) => {
+        _ if [CANNOT_START, NO_PROGRAM].iter().any(|code| has_code(attempt, *code)) => {
             Cause::Setup { hostname: attempt.hostname.clone() }
         }
         _ => Cause::Application,
@@ -106,11 +115,13 @@ async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
         framework_id: attempt.framework_id.clone(),
         start_id: attempt.start_id.clone(),
         file: "stderr".to_owned(),
+        max_bytes: MAX_LOG_BYTES,
+        no_wait: true,
         ..ReadLogRequest::default()
     };
     let mut operator = client.operator();
     let log = timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner();
-    if !log.ended {
+    if log.data.len() >= MAX_LOG_BYTES as usize {
         return Some(format!("see `headroom logs {}`", attempt.task_id));
     }
     let text = String::from_utf8_lossy(&log.data);

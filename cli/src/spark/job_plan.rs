@@ -33,6 +33,9 @@ const INHERITED: [&str; 11] = [
 ];
 pub(super) const NOT_SHARED_NOTE: &str = "headroom: no node shares this directory, so the driver and each executor \
     have their own files; keep data in a file system or store that all of them reach";
+/// For a task whose program, or that program's loader, does not exist.
+pub(super) const NO_PROGRAM_HINT: &str =
+    "Spark needs glibc and bash there; images that are based on Alpine or BusyBox lack them";
 const MAX_NAMED_NODES: usize = 3;
 /// After a restart of the allocator, nodes need a moment to reconnect.
 const MAX_NODE_POLLS: u32 = 10;

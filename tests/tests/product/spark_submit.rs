@@ -2,7 +2,8 @@
 //! `cargo xtask test spark-submit` runs these tests with Spark 3.5 and with Spark 4.
 
 use headroom_tests::{
-    ImageRegistries, LONG, Machine, ReferenceCluster, Shell, SparkUser, Started, wait_until,
+    Cluster, ImageRegistries, LONG, Machine, ReferenceCluster, Settings, Shell, Spark, SparkUser,
+    Started, source, wait_until,
 };
 use nix::sys::signal::Signal;
 
@@ -230,6 +231,8 @@ fn bad_input_fails_with_its_cause_and_leaves_no_job() {
     let client = "--deploy-mode client";
     for (shell, flags, words) in [
         (laptop, format!("{public}/without-java"), &["no Java is installed here"][..]),
+        (laptop, format!("{public}/without-glibc"), &["needs glibc"]),
+        (login, format!("{client} {public}/without-glibc"), &["needs glibc"]),
         (laptop, format!("{public}/missing"), &["missing"]),
         (laptop, format!("{public}/spark --py-files absent.py"), &["cannot send absent.py"]),
         (laptop, "--master yarn".to_owned(), &["sets the master"]),
@@ -247,4 +250,45 @@ fn bad_input_fails_with_its_cause_and_leaves_no_job() {
         fails(&cluster, submit(shell, &format!("{flags} shuffle.py")), words);
     }
     cluster.laptop.shell("bob").fails("headroom spark-submit app.py", "no Spark is installed");
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn tasks_outlast_a_drain_and_the_allocator_and_no_executor_outlasts_its_driver() {
+    let mut cluster = with_shared_home(1);
+    let line = "--num-executors 1 --conf spark.task.maxFailures=1 held.py ~/project/go";
+    let application = submit(cluster.login.shell("ann"), line);
+    cluster.login.shell("ann").until("rm project/go.begun");
+    cluster.start_allocator();
+    cluster.operator().until("headroom slurm sinfo -h -n node1 -o %t | grep -v down");
+    cluster.operator().out("headroom drain node1 --wait; headroom reactivate node1");
+    let ann = cluster.login.shell("ann");
+    ann.until("rm project/go.begun");
+    ann.out("touch project/go");
+    assert!(SparkUser::succeeds(application).out.contains("the sum is right"));
+
+    ann.out("rm -f project/go project/go.begun");
+    let application = submit(ann, &format!("--deploy-mode cluster {line}"));
+    ann.until("rm project/go.begun");
+    let driver = ann.out("headroom ps | grep -v executor | grep -o 'held.py-[0-9a-f]*' | head -1");
+    cluster.nodes[0].shell("root").out(&format!("headroom kill --local=/srv/state {driver}"));
+    let done = SparkUser::finish(application);
+    assert!(done.code != 0 && done.err.contains("the owner of its node"), "{done:?}");
+    nothing_is_left(&cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn pyspark_of_a_virtual_environment_runs_on_one_machine() {
+    let cluster = Cluster::up(&Settings::quick().agent("cpus = 64.0\n"));
+    let dir = cluster.workspace.path();
+    for mode in ["client", "cluster"] {
+        let mut command = cluster.command(&["spark-submit", "--deploy-mode", mode]);
+        command.args(SMALL.split(' ')).arg(source("spark/shuffle.py"));
+        command.env("PATH", format!("{}:/usr/bin:/bin", Spark::find().bin().display()));
+        command.env("HOME", dir).env_remove("SPARK_HOME").current_dir(dir);
+        let done = SparkUser::succeeds(Started::new(command, dir));
+        assert!(done.out.contains("2 executors have shuffled"), "{done:?}");
+        cluster.wait_until_empty();
+    }
 }

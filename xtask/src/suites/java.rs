@@ -65,7 +65,7 @@ pub(super) fn run_submit() -> Result<()> {
 
 fn run_submit_with(sparks: &[(&str, &str)], filter: &str) -> Result<()> {
     for (name, packages) in sparks {
-        let variables = [("HEADROOM_SPARK", install_spark(name, packages)?)];
+        let variables = [without_plugin(name, packages)?];
         ignored_tests::run("spark_submit", filter, 1, &variables)?;
     }
     Ok(())
@@ -73,8 +73,18 @@ fn run_submit_with(sparks: &[(&str, &str)], filter: &str) -> Result<()> {
 
 /// `cargo xtask test spark-speed`: `tests/tests/product/spark_speed.rs`.
 pub(super) fn run_speed() -> Result<()> {
-    let variables = [("HEADROOM_SPARK", install_spark("spark4", SPARK_4)?)];
+    let variables = [without_plugin("spark4", SPARK_4)?];
     ignored_tests::run("spark_speed", "", 1, &variables)
+}
+
+/// Installs a Spark as published. Other suites copy the plug-in into it.
+fn without_plugin(name: &str, packages: &str) -> Result<(&'static str, PathBuf)> {
+    let spark = install_spark(name, packages)?;
+    let plugin = spark_home(&spark)?.join("jars/headroom-spark.jar");
+    if plugin.exists() {
+        fs::remove_file(plugin)?;
+    }
+    Ok(("HEADROOM_SPARK", spark))
 }
 
 /// Installs what the tests need. Returns the variables that lead them there.
