@@ -132,3 +132,39 @@ fn nodes_pull_by_themselves_if_the_store_has_no_space() {
         "{done:?}"
     );
 }
+
+#[test]
+fn a_full_store_gives_up_the_image_of_a_finished_job_but_not_that_of_a_waiting_one() {
+    let Some((mut cluster, _registries)) = without_nodes() else { return };
+    cluster.kill_allocator();
+    cluster
+        .operator()
+        .out("mkdir -p state/inputs; mount -t tmpfs -o size=3g,mode=700 none state/inputs");
+    cluster.start_allocator();
+    cluster.join(0, "");
+    let new_image = |name: &str, mib: u32| {
+        format!(
+            "head -c {mib}M /dev/urandom > file; tar -cf top.tar file; image {name} base.tar top.tar; push {name}"
+        )
+    };
+    let ann = cluster.laptop.shell("ann");
+    // The one that has to stay is the older one.
+    ann.out(&format!(
+        "{}; headroom run --queue --constraint @hostname=node2 --image waits true",
+        new_image("waits", 9)
+    ));
+    cluster.operator().until("find state/inputs -size +9M | grep .");
+    ann.out(&format!("{}; headroom run --queue --wait --image done true", new_image("done", 7)));
+    // Without a node, only the records say what is needed.
+    cluster.destroy(0);
+    cluster
+        .operator()
+        .out("mount -o remount,size=$(($(du -sm state/inputs | cut -f1) + 257))m state/inputs");
+    cluster.start_allocator();
+    let ann = cluster.laptop.shell("ann");
+    ann.until("head -c 2M /dev/urandom > input; headroom run --queue --upload input true");
+    assert_eq!(
+        cluster.operator().out("find state/inputs -size +6M -printf '%s\\n' | numfmt --to=iec"),
+        "9.1M"
+    );
+}
