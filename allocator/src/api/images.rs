@@ -39,7 +39,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
-use tokio::time::{interval, timeout};
+use tokio::time::{interval, sleep_until, timeout, timeout_at};
 use tonic::{Request, Response, Status};
 
 /// How long `AwaitImage` waits for a copy.
@@ -179,16 +179,20 @@ impl Images {
         let waited = async {
             match copy {
                 Some(mut copy) => copy.wait_for(Option::is_some).await.ok()?.clone(),
-                None => std::future::pending().await,
+                None => None,
             }
         };
-        match timeout(POLL_TIME, waited).await.ok().flatten() {
+        let deadline = tokio::time::Instant::now() + POLL_TIME;
+        match timeout_at(deadline, waited).await.ok().flatten() {
             Some(Outcome::Stored { .. }) => State::IsStored(true),
             // With another login, the next call has it tried again.
             Some(Outcome::Failed { failure, login, .. }) if login == need.image.login => {
                 State::Failure(failure)
             }
-            _ => State::Copying(self.progress(need).await),
+            _ => {
+                sleep_until(deadline).await;
+                State::Copying(self.progress(need).await)
+            }
         }
     }
 }

@@ -36,14 +36,11 @@ fn files() -> [Option<PathBuf>; 4] {
     ]
 }
 
-/// Podman can have a login for a part of a registry, such as `quay.io/team`.
-fn applies(key: &str, image: &str) -> bool {
-    let namespace = key.split_once('/').map(|(_, path)| path.trim_end_matches('/'));
-    let namespace =
-        namespace.filter(|path| !key.contains("://") && !["", "v1", "v2"].contains(path));
-    let is_inside =
-        |path| image.parse().is_ok_and(|it: Reference| Path::new(&it.repository).starts_with(path));
-    host_of(key) == registry_of(image) && namespace.is_none_or(is_inside)
+/// How well a key of the image's registry fits. Podman can have a login for a part of it, such as `quay.io/team`.
+fn fit(key: &str, image: &str) -> Option<usize> {
+    let namespace = key.split_once('/').filter(|_| !key.contains("://")).map_or("", |it| it.1);
+    let repository = image.parse::<Reference>().ok()?.repository;
+    Path::new(&repository).starts_with(namespace).then_some(namespace.len())
 }
 
 fn find(
@@ -52,8 +49,10 @@ fn find(
     helper: impl Fn(&str, &str) -> Option<Value>,
 ) -> Option<String> {
     let entry = |table: &str| {
-        let entries = config[table].as_object()?.iter().filter(|(key, _)| applies(key, image));
-        entries.max_by_key(|(key, _)| if key.contains("://") { 0 } else { key.len() })
+        let entries = config[table].as_object()?.iter();
+        entries
+            .filter(|(key, _)| host_of(key) == registry_of(image))
+            .max_by_key(|(key, _)| fit(key, image))
     };
     let registry = registry_of(image);
     let usual = if registry == host_of(HUB_SERVER) { HUB_SERVER } else { registry };

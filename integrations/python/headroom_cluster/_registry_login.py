@@ -41,15 +41,14 @@ def _files() -> list[Path]:
 
 
 def _find(config: dict[str, Any], hosts: tuple[str, ...], repository: str, server: str) -> dict[str, str]:
-    def applies(key: str) -> bool:
+    def fit(key: str) -> int:
         # Podman can have a login for a part of a registry, such as `quay.io/team`.
-        host, _, namespace = key.split("://")[-1].rstrip("/").partition("/")
-        is_whole = "://" in key or namespace in ("", "v1", "v2")
-        return host in hosts and (is_whole or f"{repository}/".startswith(f"{namespace}/"))
+        namespace = "" if "://" in key else key.rstrip("/").partition("/")[2]
+        return len(namespace) if not namespace or f"{repository}/".startswith(f"{namespace}/") else -1
 
     def best(table: str) -> str:
-        keys: list[str] = [key for key in config.get(table, {}) if applies(key)]
-        return max(keys, key=lambda key: 0 if "://" in key else len(key), default="")
+        keys: list[str] = [key for key in config.get(table, {}) if key.split("://")[-1].split("/")[0] in hosts]
+        return max(keys, key=fit, default="")
 
     with_helper, stored = best("credHelpers"), best("auths")
     helper = config["credHelpers"][with_helper] if with_helper else config.get("credsStore")

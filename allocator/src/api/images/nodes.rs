@@ -81,7 +81,10 @@ impl Audience {
         turn: usize,
     ) -> Vec<Candidate> {
         let mut agents: Vec<_> = able.keys().filter_map(|id| state.agents.get(*id)).collect();
-        agents.retain(|agent| refusing_setting(&agent.node.attributes, &self.user).is_none());
+        agents.retain(|agent| {
+            self.caller == Some(agent.id)
+                || refusing_setting(&agent.node.attributes, &self.user).is_none()
+        });
         let first = turn % agents.len().max(1);
         agents.rotate_left(first);
         agents.sort_by_cached_key(|agent| {
