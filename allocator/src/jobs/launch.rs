@@ -15,6 +15,7 @@ use headroom_allocator_core::{
 };
 use headroom_client::with_resources;
 use headroom_jobs::{
+    attempt::RESTART_REASON_VARIABLE,
     context::{Peer, Peers, Rank, Start},
     engine::Engine,
     job::Job,
@@ -103,7 +104,7 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
     let mut visible = start.resources.clone();
     if let Some(ranks) = &start.gang {
         join_gang(&mut task, job, (ranks, position), secret);
-        let port = ranks[position].last_port;
+        let port = ranks[job.spec().rank(position)].last_port;
         let for_pmi = Ports::from_ranges(&[(port, port)])
             .filter(|_| job.spec().gang.as_ref().is_some_and(|it| it.with_pmi));
         visible.ports = visible.ports.minus(&for_pmi.unwrap_or_default());
@@ -189,16 +190,26 @@ fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::
             (RESTARTS_VARIABLE, restarts.to_string()),
         ];
         own.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+        if let Some(reason) = job.restart_reason(position) {
+            own.environment.insert(RESTART_REASON_VARIABLE.to_owned(), reason);
+        }
     }
     own
 }
 
-fn join_gang(task: &mut v1::TaskInfo, job: &Job, (ranks, rank): (&[Rank], usize), secret: &str) {
+fn join_gang(
+    task: &mut v1::TaskInfo,
+    job: &Job,
+    (ranks, position): (&[Rank], usize),
+    secret: &str,
+) {
     let (Some(spec), Some(command)) = (&job.spec().gang, &mut task.command) else { return };
+    let rank = job.spec().rank(position);
     let variables =
-        gang::environment(&job.summary().name, ranks, rank, job.request(rank).gpus() as usize);
+        gang::environment(&job.summary().name, ranks, rank, job.request(position).gpus() as usize);
     command.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
     let context = task.job.get_or_insert_default();
+    context.hosts = gang::hosts(ranks);
     if spec.with_hostfile {
         context.hostfile = gang::hostfile(ranks);
     }

@@ -257,7 +257,7 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
         labels: summary.labels,
         is_failing: false,
         held_by: header.held_by.clone().unwrap_or_default(),
-        max_running: job.spec().array().map(|array| array.max_running.unwrap_or(0) as u32),
+        max_running: job.spec().any_array().map(|array| array.max_running.unwrap_or(0) as u32),
         columns: if sees_all { job.spec().columns.clone() } else { Vec::new() },
         memory_kills: header.memory_kills,
         gang_restarts: header.gang_restarts,
@@ -324,7 +324,7 @@ fn live_task(
     v1::TaskRecord {
         task_id: task.id.clone(),
         index,
-        rank: None,
+        rank: task.position.filter(|_| spec.is_gang_array()).map(|at| spec.rank(at) as u32),
         service: text(task.position.map(|position| &spec.task(position).service.name)),
         state: state_of(task.state).into(),
         attempts,

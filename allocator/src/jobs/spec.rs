@@ -98,6 +98,9 @@ pub fn submission(
         request_id: framework.request_id,
     };
     let mut spec = job_in(&job)?;
+    if spec.is_gang_array() && !framework.outputs.is_empty() {
+        return Err(wrong("framework.outputs", "are not for an array of gangs"));
+    }
     if !spec.tasks.is_empty() {
         let job = Some(v1::Job {
             reserved_numbers: job.reserved_numbers,
@@ -133,6 +136,7 @@ fn kind(framework: &str, job: &v1::Job) -> Kind {
     let has = |is_so: fn(&v1::JobTask) -> bool| job.tasks.iter().any(is_so);
     match () {
         () if framework.starts_with(COMPOSE_PREFIX) => Kind::Compose,
+        () if job.gang.as_ref().is_some_and(|gang| gang.ranks_per_index > 0) => Kind::Array,
         () if job.gang.is_some() || job.tasks.is_empty() && framework.starts_with(GANG_PREFIX) => {
             Kind::Gang
         }
@@ -239,18 +243,7 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         }
         tasks.push(task);
     }
-    let gang = job.gang.as_ref().map(|gang| {
-        let terms = gang.terms.clone().unwrap_or_default();
-        GangSpec {
-            min_size: positive(terms.at_least),
-            per_node: positive(terms.per_agent),
-            within: Some(terms.within).filter(|name| !name.is_empty()),
-            ports: terms.ports,
-            max_restarts: gang.max_restarts,
-            with_hostfile: gang.with_hostfile,
-            with_pmi: gang.with_pmi,
-        }
-    });
+    let gang = job.gang.as_ref().map(gang_in).transpose()?;
     let v1::Job { on_one_node, stays, lease_ms, starts_at_once, .. } = *job;
     let spec = JobSpec {
         tasks,
@@ -266,6 +259,7 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
     if spec.array().is_none() {
         at_most("framework.job.tasks", spec.count(), MAX_SINGLE_TASKS)?;
     }
+    check_gang(&spec)?;
     at_most(
         "framework.job.gang.terms.at_least",
         spec.gang.as_ref().and_then(|gang| gang.min_size).unwrap_or(0),
@@ -279,6 +273,46 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         }
         None => Ok(spec),
     }
+}
+
+fn gang_in(gang: &v1::JobGang) -> Result<GangSpec, Wrong> {
+    let terms = gang.terms.clone().unwrap_or_default();
+    let request = |one| Ok(resources_in("framework.job.gang.rank_resources", Some(one))?.amounts);
+    Ok(GangSpec {
+        min_size: positive(terms.at_least),
+        per_node: positive(terms.per_agent),
+        within: Some(terms.within).filter(|name| !name.is_empty()),
+        ports: terms.ports,
+        max_restarts: gang.max_restarts,
+        with_hostfile: gang.with_hostfile,
+        with_pmi: gang.with_pmi,
+        ranks_per_index: positive(gang.ranks_per_index),
+        rank_requests: gang.rank_resources.iter().map(request).collect::<Result<_, Wrong>>()?,
+    })
+}
+
+fn check_gang(spec: &JobSpec) -> Result<(), Wrong> {
+    let (Some(gang), [task]) = (&spec.gang, &spec.tasks[..]) else { return Ok(()) };
+    let has_sizes = !gang.rank_requests.is_empty();
+    let is_plain = gang.min_size.is_none() && gang.max_restarts == 0 && task.max_failures.is_none();
+    let (name, problem) = match () {
+        () if spec.is_gang_array() && task.indices.is_none() => {
+            ("ranks_per_index", "needs indices")
+        }
+        () if spec.is_gang_array() && !is_plain => {
+            ("ranks_per_index", "goes with none of `at_least`, `max_restarts` and `max_failures`")
+        }
+        () if has_sizes && gang.per_node != Some(1) => ("rank_resources", "need `per_agent` 1"),
+        () if has_sizes && gang.rank_requests.len() != spec.gang_of(0).len() => {
+            ("rank_resources", "must have one entry for each rank")
+        }
+        // Only that request is checked against the caller's rights and limits.
+        () if gang.rank_requests.iter().any(|it| !it.fits_in(task.request)) => {
+            ("rank_resources", "must not exceed `wanted.resources`")
+        }
+        () => return Ok(()),
+    };
+    Err(wrong(format_args!("framework.job.gang.{name}"), problem))
 }
 
 fn positive(number: u32) -> Option<usize> {
@@ -484,7 +518,8 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
         time_limit: time_limits.and_then(|all| all.into_iter().max()),
         signal_lead: Duration::from_millis(leads_ms.into_iter().max().unwrap_or(0)),
         runs_once: spec.tasks.iter().any(|one| one.no_requeue),
-        is_gang: spec.gang.is_some(),
+        // The core would preempt all gangs of an array at once. The engine kills the other ranks of the one that it hits.
+        is_gang: spec.gang.is_some() && !spec.is_gang_array(),
     };
     let (user, principal) = (summary.user.clone(), summary.principal.clone());
     Ok(FrameworkInfo {
@@ -515,7 +550,8 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         is_launched: header.is_gang_launched,
         with_hostfile: gang.with_hostfile,
         with_pmi: gang.with_pmi,
-        ..v1::JobGang::default()
+        ranks_per_index: gang.ranks_per_index.unwrap_or(0) as u32,
+        rank_resources: gang.rank_requests.into_iter().map(amounts_out).collect(),
     });
     let described = v1::Job {
         tasks: spec.tasks.iter().map(task_out).collect(),

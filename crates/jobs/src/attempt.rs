@@ -10,6 +10,9 @@ use headroom_allocator_core::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
+/// Tells a task that has its job's variables why it starts again.
+pub const RESTART_REASON_VARIABLE: &str = "HEADROOM_RESTART_REASON";
+
 /// Attempts in one record. The last record is written again for each exit.
 const SEGMENT: usize = 32;
 

@@ -50,6 +50,8 @@ pub struct Start {
 /// The place of a gang's task. Those of one node follow each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rank {
+    /// Its node's.
+    pub hostname: String,
     /// At which the other ranks reach its node.
     pub address: String,
     /// Its first port, and its last.

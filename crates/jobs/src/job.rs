@@ -129,7 +129,7 @@ impl Job {
     pub fn new(header: Header, spec: JobSpec) -> Self {
         let unsaved = Unsaved { header: true, spec: true, ..Unsaved::default() };
         Self {
-            header,
+            header: Header { is_gang_array: spec.is_gang_array(), ..header },
             tasks: Tasks::new(spec.count()),
             spec: Arc::new(spec),
             unsaved,
@@ -170,6 +170,9 @@ impl Job {
 
     /// For a specification with the same tasks.
     pub(crate) fn set_spec(&mut self, spec: JobSpec) {
+        if spec.is_gang_array() {
+            self.header_mut().is_gang_array = true;
+        }
         self.spec = Arc::new(spec);
         self.unsaved.spec = true;
     }
@@ -278,7 +281,7 @@ impl Job {
     }
 
     pub(crate) fn waits_by_task(&self, dependency: &Dependency) -> bool {
-        dependency.same_index && self.spec.array().is_some()
+        dependency.same_index && self.spec.any_array().is_some()
     }
 
     /// Whether a task waits for the one with its index in another array.
@@ -333,6 +336,9 @@ impl Job {
     #[must_use]
     pub fn request(&self, position: usize) -> Amounts {
         let (spec, task) = (self.spec.task(position), self.tasks.get(position));
+        let of_rank =
+            self.spec.gang.as_ref().and_then(|it| it.rank_requests.get(self.spec.rank(position)));
+        let request = of_rank.unwrap_or(&spec.request);
         let milli = |units: f64| (units * 1e3).round() as u64;
         let learned = |size: Option<f64>, follows: bool, limit: Option<f64>| {
             size.filter(|_| follows).map(|size| milli(size.min(limit.unwrap_or(size))))
@@ -344,13 +350,13 @@ impl Job {
             spec.memory_follows_use,
             spec.limit_memory_mib,
         );
-        let memory = memory.unwrap_or(spec.request.memory_milli_mib());
+        let memory = memory.unwrap_or(request.memory_milli_mib());
         Amounts::of(
-            cpus.unwrap_or(spec.request.cpus_milli()),
+            cpus.unwrap_or(request.cpus_milli()),
             memory.max(task.grown_memory_mib.map_or(0, milli)),
         )
-        .with_disk(spec.request.disk_milli_mib())
-        .with_gpus(spec.request.gpus_milli())
+        .with_disk(request.disk_milli_mib())
+        .with_gpus(request.gpus_milli())
     }
 
     #[must_use]

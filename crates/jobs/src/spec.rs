@@ -4,7 +4,7 @@ use crate::{indices::Indices, sparse::is_default};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use headroom_allocator_core::resources::Amounts;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
@@ -195,6 +195,12 @@ pub struct GangSpec {
     pub max_restarts: u32,
     pub with_hostfile: bool,
     pub with_pmi: bool,
+    /// Set: the job is an array, and each of its indices is a gang of so many tasks.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ranks_per_index: Option<usize>,
+    /// What each rank requests. Empty: all request what their [`TaskSpec`] says.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rank_requests: Vec<Amounts>,
 }
 
 impl TaskSpec {
@@ -219,7 +225,39 @@ impl TaskSpec {
 impl JobSpec {
     #[must_use]
     pub fn count(&self) -> usize {
-        self.tasks.iter().map(TaskSpec::count).sum()
+        self.tasks.iter().map(TaskSpec::count).sum::<usize>() * self.tasks_per_index()
+    }
+
+    #[must_use]
+    pub fn is_gang_array(&self) -> bool {
+        self.gang.as_ref().is_some_and(|gang| gang.ranks_per_index.is_some())
+    }
+
+    fn tasks_per_index(&self) -> usize {
+        self.gang.as_ref().and_then(|gang| gang.ranks_per_index).unwrap_or(1)
+    }
+
+    /// The positions of a task and of those that start together with it.
+    #[must_use]
+    pub fn gang_of(&self, position: usize) -> Range<usize> {
+        let size = match &self.gang {
+            Some(gang) => gang.ranks_per_index.unwrap_or_else(|| self.count()),
+            None => 1,
+        };
+        let first = position - position % size;
+        first..first + size
+    }
+
+    /// A task's number in its gang. 0: it is in none.
+    #[must_use]
+    pub fn rank(&self, position: usize) -> usize {
+        position - self.gang_of(position).start
+    }
+
+    /// The specification of a job that is one array, of independent tasks or of gangs.
+    #[must_use]
+    pub fn any_array(&self) -> Option<&TaskSpec> {
+        if self.is_gang_array() { self.tasks.first() } else { self.array() }
     }
 
     /// The specification of a job that is one array of independent tasks.
@@ -242,7 +280,7 @@ impl JobSpec {
     }
 
     fn locate(&self, position: usize) -> (&TaskSpec, usize) {
-        let mut offset = position;
+        let mut offset = position / self.tasks_per_index();
         for one in &self.tasks {
             match offset.checked_sub(one.count()) {
                 Some(rest) => offset = rest,
@@ -266,18 +304,30 @@ impl JobSpec {
     #[must_use]
     pub fn task_id(&self, position: usize) -> String {
         let name = &self.task(position).name;
-        self.index(position).map_or_else(|| name.clone(), |index| format!("{name}-{index}"))
+        match (self.index(position), position % self.tasks_per_index()) {
+            (None, _) => name.clone(),
+            (Some(index), 0) => format!("{name}-{index}"),
+            (Some(index), rank) => format!("{name}-{index}.{rank}"),
+        }
     }
 
     #[must_use]
     pub fn position(&self, task_id: &str) -> Option<usize> {
-        self.groups().find_map(|(first, one)| Some(first + one.offset(task_id)?))
+        let find = |id| self.groups().find_map(|(first, one)| Some(first + one.offset(id)?));
+        if !self.is_gang_array() {
+            return find(task_id);
+        }
+        let with_rank =
+            task_id.rsplit_once('.').and_then(|(id, rank)| Some((id, rank.parse().ok()?)));
+        let (first_id, rank) = with_rank.unwrap_or((task_id, 0));
+        let position = (find(first_id)? * self.tasks_per_index()).checked_add(rank)?;
+        (rank < self.tasks_per_index() && self.task_id(position) == task_id).then_some(position)
     }
 
-    /// The position of the task of an array that has this index.
+    /// The position of the task of an array that has this index, or of the first rank of that gang.
     #[must_use]
     pub fn position_of(&self, index: u32) -> Option<usize> {
-        self.array()?.indices.as_ref()?.position(index)
+        Some(self.any_array()?.indices.as_ref()?.position(index)? * self.tasks_per_index())
     }
 
     /// Each [`TaskSpec`], with the position of its first task.
@@ -296,5 +346,26 @@ impl JobSpec {
     pub fn bytes(&self) -> usize {
         let of_task = |one: &TaskSpec| size_of::<TaskSpec>() + one.template.0.len();
         self.framework.0.len() + self.tasks.iter().map(of_task).sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rank_of_an_array_of_gangs_has_one_id() {
+        let (indices, _) = Indices::parse("3,7").unwrap();
+        let task = TaskSpec { name: "a.1".into(), indices: Some(indices), ..TaskSpec::default() };
+        let gang = GangSpec { ranks_per_index: Some(2), ..GangSpec::default() };
+        let spec = JobSpec { tasks: vec![task], gang: Some(gang), ..JobSpec::default() };
+        let ids: Vec<_> = (0..spec.count()).map(|position| spec.task_id(position)).collect();
+        assert_eq!(ids, ["a.1-3", "a.1-3.1", "a.1-7", "a.1-7.1"]);
+        assert!(ids.iter().enumerate().all(|(position, id)| spec.position(id) == Some(position)));
+        assert_eq!(
+            ["a.1-3.0", "a.1-3.2", "a.1-3.01", "a.1-4.1"].map(|id| spec.position(id)),
+            [None; 4]
+        );
+        assert_eq!((spec.position_of(7), spec.gang_of(3), spec.rank(3)), (Some(2), 2..4, 1));
     }
 }

@@ -118,7 +118,7 @@ impl JobService {
             role,
             is_lent_default,
             reserves_numbers: true,
-            has_gang_layouts: false,
+            has_gang_layouts: true,
             only_lends,
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })

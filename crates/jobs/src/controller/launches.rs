@@ -42,8 +42,11 @@ pub(super) fn answer_offers(job: &mut Job, cx: &mut Context<'_>) -> bool {
     let mut offers: Vec<_> = job.controller.offers.drain(..count).collect();
     match &spec.gang {
         _ if !requests::may_launch(job) => {}
-        Some(_) if requests::due(job, cx).is_empty() => {}
-        Some(gang) => offers = gang::launch(job, cx, gang, offers),
+        Some(gang) => {
+            if let Some(&first) = requests::due(job, cx).first() {
+                offers = gang::launch(job, cx, gang, first, offers);
+            }
+        }
         None => offers.retain(|offer| !fill(job, cx, offer)),
     }
     if !offers.is_empty() {

@@ -70,9 +70,7 @@ fn could_host(job: &Job, cx: &Context<'_>, request: &Request) -> bool {
 
 /// The task, or all ranks of its gang, which share one request.
 fn placed_together(job: &Job, position: usize) -> impl Iterator<Item = &Task> {
-    let positions =
-        if job.spec().gang.is_some() { 0..job.tasks.count() } else { position..position + 1 };
-    positions.map(|position| job.tasks.get(position))
+    job.spec().gang_of(position).map(|position| job.tasks.get(position))
 }
 
 /// Whether a node is left that has not failed to start the task.

@@ -30,9 +30,9 @@ pub(super) fn due(job: &Job, cx: &Context<'_>) -> Vec<usize> {
         framework.is_some_and(|it| !it.tasks.contains_key(&spec.task_id(*position)))
     };
     if let Some(gang) = &spec.gang {
-        let is_due =
-            gang::is_due(job, gang, now) && (0..job.tasks.count()).all(|rank| is_free(&rank));
-        return (0..job.tasks.count()).filter(|_| is_due).collect();
+        // The core takes the request of one gang at a time.
+        let next = gang::due(job, gang, now).find(|ranks| ranks.clone().all(|rank| is_free(&rank)));
+        return next.unwrap_or_default().collect();
     }
     let (considered, asked) = spec.array().map_or((usize::MAX, MAX_ASKED), |array| {
         let allowed = array
@@ -85,10 +85,15 @@ pub(super) fn ask(job: &mut Job, cx: &mut Context<'_>) -> Vec<usize> {
         (Some(first), Some(whole)) => {
             vec![want(job.summary().framework_name.clone(), *first, whole)]
         }
-        // A gang's ranks differ at most in their sizes, and all get the largest.
-        (Some(_), _) if job.spec().gang.is_some() => {
-            let request = Request { amounts: gang::request(job), ..nodes::request(job, cx, 0) };
-            listed.iter().map(|at| want(job.spec().task_id(*at), *at, request.clone())).collect()
+        // A gang's ranks differ at most in their sizes.
+        (Some(&first), _) if job.spec().gang.is_some() => {
+            let common = nodes::request(job, cx, first);
+            let sizes = gang::requests(job, first);
+            let of_rank = |at: &usize| {
+                let request = Request { amounts: sizes[job.spec().rank(*at)], ..common.clone() };
+                want(job.spec().task_id(*at), *at, request)
+            };
+            listed.iter().map(of_rank).collect()
         }
         _ => listed
             .iter()

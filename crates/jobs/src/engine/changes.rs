@@ -309,7 +309,7 @@ impl Engine {
                     .map(|one| (one.name.clone(), one.indices.clone()))
                     .collect::<Vec<_>>()
             };
-            if shape(&changed.spec) != shape(&spec) {
+            if shape(&changed.spec) != shape(&spec) || changed.spec.count() != spec.count() {
                 return Err(JobError::OtherTasks);
             }
             spec = JobSpec {
@@ -323,7 +323,12 @@ impl Engine {
         if is_finished {
             self.check_free(&summary)?;
             spec.lease_ms = None;
-            positions = if spec.gang.is_some() { (0..spec.count()).collect() } else { positions };
+        }
+        if spec.is_gang_array() {
+            let ranks = positions.iter().flat_map(|position| spec.gang_of(*position));
+            positions = ranks.collect::<BTreeSet<_>>().into_iter().collect();
+        } else if is_finished && spec.gang.is_some() {
+            positions = (0..spec.count()).collect();
         }
         let mut dependencies = match changed {
             Some(changed) => {
@@ -421,12 +426,16 @@ impl Engine {
                 is_writable?;
             }
             match task.position {
+                // A rank that has lost another one might ask for a new start before it is killed.
+                Some(position) if job.spec().is_gang_array() => {
+                    let others = job.spec().gang_of(position).filter(|rank| *rank != position);
+                    let launches = others.filter_map(|rank| job.launch_of(rank));
+                    commands.extend(launches.map(|(handle, _)| kill(handle)));
+                    job.spec().gang_of(position).for_each(|rank| cancel_task(job, rank));
+                }
                 // Only this run is cancelled.
                 Some(position) if job.spec().task(position).is_scheduled() && launch.is_some() => {}
-                Some(position) if job.tasks.get(position).is_active() => {
-                    job.tasks.update(position, |task| task.stop = Some(Stop::Cancel));
-                }
-                Some(position) => job.finish_task(position, Outcome::Cancelled),
+                Some(position) => cancel_task(job, position),
                 None => {}
             }
         } else if job.is_finished() {
@@ -480,6 +489,15 @@ impl Engine {
         self.uploads.retry_soon(Time::ZERO);
         self.remove(number);
         Ok(())
+    }
+}
+
+/// The caller kills its launch.
+fn cancel_task(job: &mut Job, position: usize) {
+    if job.tasks.get(position).is_active() {
+        job.tasks.update(position, |task| task.stop = Some(Stop::Cancel));
+    } else if job.tasks.get(position).outcome().is_none() {
+        job.finish_task(position, Outcome::Cancelled);
     }
 }
 

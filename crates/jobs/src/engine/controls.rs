@@ -61,7 +61,7 @@ impl Engine {
         self.check_writable()?;
         let job = self.restartable(number)?;
         check_live(job)?;
-        if update.max_running.is_some() && job.spec().array().is_none() {
+        if update.max_running.is_some() && job.spec().any_array().is_none() {
             return Err(JobError::NoArray(job.summary().name.clone()));
         }
         let priority = update.priority.unwrap_or(job.summary().priority);

@@ -21,7 +21,7 @@ pub(super) enum Verdict {
 /// That of the task of `earlier` with this index, or that of the whole job.
 pub(super) fn outcome_of(earlier: &Job, index: Option<u32>) -> Option<Outcome> {
     let position = index.and_then(|index| earlier.spec().position_of(index));
-    let of_task = position.and_then(|position| earlier.tasks.get(position).outcome());
+    let of_task = position.and_then(|position| earlier.outcome_of_gang(position));
     of_task.or(earlier.result().map(|result| result.outcome))
 }
 

@@ -336,9 +336,9 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
     };
     let limit = job
         .spec()
-        .array()
+        .any_array()
         .and_then(|array| array.max_running)
-        .filter(|most| job.tasks.count_active() >= *most);
+        .filter(|most| job.tasks.count_active() >= most * job.spec().gang_of(position).len());
     let mut asked = job.controller.asked.iter().flat_map(|(wants, _)| wants).map(|want| &want.name);
     if job.tasks.get(position).is_active() {
         waits(
@@ -384,15 +384,16 @@ fn why_task(job: &Job, now: Now, state: &State, position: usize) -> Explanation 
             // A job on one node asks for all its tasks at once.
             Some(whole) if whole == job.summary().framework_name => Explanation::Core(whole),
             Some(first) => Explanation::Behind { task_id: id, first },
-            None => waits(why_no_request(job, now, &id), Vec::new()),
+            None => waits(why_no_request(job, now, position), Vec::new()),
         }
     }
 }
 
 /// Nothing holds the task itself back, but its job requests nothing.
-fn why_no_request(job: &Job, now: Now, id: &str) -> String {
+fn why_no_request(job: &Job, now: Now, position: usize) -> String {
+    let id = &job.spec().task_id(position);
     let is_due = |position| job.stage(now.time, position) == Stage::Due;
-    if job.spec().gang.is_some() && !(0..job.tasks.count()).all(is_due) {
+    if job.spec().gang.is_some() && !job.spec().gang_of(position).all(is_due) {
         format!("{id} waits until all tasks of its gang can start again")
     } else if job.attempts.last_of(id).is_some() {
         format!("{id} has exited, and is about to request resources again")

@@ -72,7 +72,11 @@ pub struct Header {
     /// Why its last change was rolled back.
     pub rolled_back: String,
     pub gang_restarts: u32,
+    /// Not for an array of gangs.
     pub is_gang_launched: bool,
+    /// The registry reads this, because allocators up to its format 10 would take the job for one gang.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_gang_array: bool,
     /// How many successful attempts had a process killed for lack of memory.
     pub memory_kills: u32,
     /// Its specification was deleted to make space.

@@ -35,6 +35,39 @@ impl Job {
         if let Status::Finished(result) = &self.header.status { Some(result) } else { None }
     }
 
+    /// That of a task together with the other ranks of its gang, if it is in one.
+    pub(crate) fn outcome_of_gang(&self, position: usize) -> Option<Outcome> {
+        let ranks = self.spec.gang_of(position).map(|rank| self.tasks.get(rank).outcome());
+        let outcomes: Vec<_> = ranks.collect::<Option<_>>()?;
+        let worst_first = [Outcome::Failed, Outcome::Cancelled, Outcome::Succeeded];
+        worst_first.into_iter().find(|outcome| outcomes.contains(outcome))
+    }
+
+    /// Why a task starts again, as a sentence. In a gang, another rank may be the cause.
+    #[must_use]
+    pub fn restart_reason(&self, position: usize) -> Option<String> {
+        let own = self.attempts.last_of(&self.spec.task_id(position))?;
+        let ranks = self.spec.gang_of(position);
+        let mut last = ranks.filter_map(|rank| self.attempts.last_of(&self.spec.task_id(rank)));
+        let is_displaced = |attempt: &&Attempt| {
+            attempt.state == TaskState::Lost
+                || matches!(attempt.reason, Reason::Preempted | Reason::AgentDraining)
+        };
+        let cause = last.find(is_displaced).unwrap_or(own);
+        let has_asked =
+            cause.signal.is_some() && cause.signal == self.spec.task(position).requeue_signal;
+        let (what, is_explained) = match cause.reason {
+            Reason::AgentDraining => ("was stopped by a drain".to_owned(), false),
+            _ if is_displaced(&cause) => (cause.describe(), !cause.message.is_empty()),
+            _ if has_asked || cause.state == TaskState::Killed => {
+                ("was requeued".to_owned(), false)
+            }
+            _ => (cause.describe(), false),
+        };
+        let detail = if is_explained { format!(": {}", cause.message) } else { String::new() };
+        Some(format!("its last start {what} on {}{detail}", cause.hostname))
+    }
+
     /// Cancels the tasks that have no result, and gives the job its own.
     pub(crate) fn finish(&mut self, now_ms: u64) {
         for position in 0..self.tasks.count() {

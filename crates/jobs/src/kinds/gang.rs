@@ -1,18 +1,19 @@
-//! A job whose tasks start together, and are killed together when one of them does not succeed.
+//! A job whose tasks start together, and are killed together when one of them does not succeed. In an array of
+//! gangs, that holds for the tasks of each index.
 
 mod layout;
 
-pub use layout::{environment, hostfile};
+pub use layout::{environment, hostfile, hosts};
 
 use crate::{
     context::{Action, Context, Start},
-    job::Job,
+    job::{Job, Launch},
     lent_ports::LentPorts,
     spec::GangSpec,
     task::{Outcome, Phase, Stage},
 };
 use headroom_allocator_core::{effect::OfferMade, gang::Gang, resources::Amounts, time::Time};
-use std::sync::Arc;
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -51,51 +52,92 @@ fn next(stages: &[Stage], is_launched: bool, may_restart: bool) -> Step {
     }
 }
 
-fn step(job: &Job, gang: &GangSpec, now: Time) -> Step {
-    let stages: Vec<_> = (0..job.tasks.count()).map(|rank| job.stage(now, rank)).collect();
-    next(&stages, job.header().is_gang_launched, job.header().gang_restarts < gang.max_restarts)
+fn step(job: &Job, gang: &GangSpec, ranks: Range<usize>, now: Time) -> Step {
+    let stages: Vec<_> = ranks.map(|rank| job.stage(now, rank)).collect();
+    // In an array, all ranks of a gang are cancelled together, so one that is not waiting was launched.
+    let is_launched = match gang.ranks_per_index {
+        Some(_) => stages.iter().any(|stage| !matches!(stage, Stage::Due | Stage::Blocked)),
+        None => job.header().is_gang_launched,
+    };
+    next(&stages, is_launched, job.header().gang_restarts < gang.max_restarts)
 }
 
-pub(crate) fn is_due(job: &Job, gang: &GangSpec, now: Time) -> bool {
-    step(job, gang, now) == Step::Start
+/// The positions of the ranks of each gang. Only an array has several.
+fn gangs(job: &Job) -> impl Iterator<Item = Range<usize>> + use<> {
+    let size = job.spec().gang_of(0).len();
+    (0..job.tasks.count()).step_by(size).map(move |first| first..first + size)
 }
 
-/// Kills all ranks when one has not succeeded, and has them begin anew.
+/// The gangs that need resources now.
+pub(crate) fn due<'a>(
+    job: &'a Job,
+    gang: &'a GangSpec,
+    now: Time,
+) -> impl Iterator<Item = Range<usize>> + 'a {
+    let active = job.tasks.detailed(0).filter(|(_, task)| task.is_active());
+    let running: BTreeSet<_> = active.map(|(rank, _)| job.spec().gang_of(rank).start).collect();
+    let max_running = job.spec().any_array().and_then(|array| array.max_running);
+    let may_start = max_running.is_none_or(|most| running.len() < most);
+    gangs(job)
+        .take_while(move |_| may_start)
+        .filter(|ranks| job.tasks.get(ranks.start).phase == Phase::Waiting)
+        .filter(move |ranks| step(job, gang, ranks.clone(), now) == Step::Start)
+}
+
+/// Kills all ranks of a gang when one has not succeeded, and has them begin anew.
 pub(crate) fn keep(job: &mut Job, cx: &mut Context<'_>, gang: &GangSpec) {
-    match step(job, gang, cx.now.time) {
-        Step::Wait | Step::Start => {}
-        Step::KillAll => job
-            .launches
-            .keys()
-            .copied()
-            .collect::<Vec<_>>()
-            .into_iter()
-            .for_each(|it| job.kill(cx, it)),
-        Step::Again { has_failed } => {
-            let header = job.header_mut();
-            header.is_gang_launched = false;
-            header.gang_restarts += u32::from(has_failed);
-            for rank in 0..job.tasks.count() {
-                job.tasks.update(rank, |task| task.phase = Phase::Waiting);
-                job.replace_results(rank);
-            }
+    let is_array = gang.ranks_per_index.is_some();
+    for ranks in gangs(job) {
+        let is_finished = |rank| job.tasks.get(rank).outcome().is_some();
+        let is_idle =
+            ranks.clone().all(is_finished) || ranks.clone().all(|rank| job.tasks.is_fresh(rank));
+        if is_array && is_idle {
+            continue;
         }
-        Step::GiveUp => {
-            let waiting: Vec<_> = job.tasks.waiting().collect();
-            waiting.into_iter().for_each(|rank| job.finish_task(rank, Outcome::Cancelled));
+        match step(job, gang, ranks.clone(), cx.now.time) {
+            Step::Wait | Step::Start => {}
+            Step::KillAll => {
+                let is_own = |launch: &Launch| {
+                    job.spec().position(&launch.task_id).is_none_or(|rank| ranks.contains(&rank))
+                };
+                let own = job.launches.iter().filter(|(_, launch)| is_own(launch));
+                for handle in own.map(|(handle, _)| *handle).collect::<Vec<_>>() {
+                    job.kill(cx, handle);
+                }
+            }
+            Step::Again { has_failed } => {
+                let header = job.header_mut();
+                header.is_gang_launched = false;
+                header.gang_restarts += u32::from(has_failed);
+                for rank in ranks {
+                    job.tasks.update(rank, |task| task.phase = Phase::Waiting);
+                    job.replace_results(rank);
+                }
+            }
+            Step::GiveUp => {
+                for rank in ranks {
+                    if job.tasks.get(rank).phase == Phase::Waiting {
+                        job.finish_task(rank, Outcome::Cancelled);
+                    }
+                }
+            }
         }
     }
 }
 
 /// How the core places it.
 pub(crate) fn terms(job: &Job, gang: &GangSpec) -> Gang {
-    let at_least = gang.min_size.unwrap_or(job.tasks.count());
+    let at_least = gang.min_size.unwrap_or(job.spec().gang_of(0).len());
     Gang { at_least, per_agent: gang.per_node, within: gang.within.clone() }
 }
 
-/// What each rank gets: the most that one of them needs.
-pub(crate) fn request(job: &Job) -> Amounts {
-    (0..job.tasks.count()).map(|rank| job.request(rank)).fold(Amounts::ZERO, Amounts::max)
+/// What each rank of this task's gang gets: the most that one of them needs, unless they have sizes of their own.
+pub(crate) fn requests(job: &Job, position: usize) -> Vec<Amounts> {
+    let own: Vec<_> = job.spec().gang_of(position).map(|rank| job.request(rank)).collect();
+    if job.spec().gang.as_ref().is_some_and(|gang| !gang.rank_requests.is_empty()) {
+        return own;
+    }
+    vec![own.iter().copied().fold(Amounts::ZERO, Amounts::max); own.len()]
 }
 
 /// How many ports each rank needs. The last one of rank 0 is for PMI.
@@ -103,34 +145,38 @@ pub(crate) fn ports(job: &Job, gang: &GangSpec) -> u32 {
     job.spec().task(0).ports + gang.ports + u32::from(gang.with_pmi)
 }
 
-/// Launches the gang if it fits. Returns the offers that it has not used.
+/// Launches the gang whose rank 0 is at the position `first`, if it fits. Returns the offers that it has not used.
 pub(crate) fn launch(
     job: &mut Job,
     cx: &mut Context<'_>,
     gang: &GangSpec,
+    first: usize,
     mut offers: Vec<Arc<OfferMade>>,
 ) -> Vec<Arc<OfferMade>> {
-    let size = job.tasks.count();
+    let sizes = requests(job, first);
     let places = layout::place(
         &offers,
-        (request(job), ports(job, gang)),
-        size,
+        &sizes,
+        ports(job, gang),
         cx.machine.next_handle().number(),
         |agent| LentPorts::of(cx.state(), agent),
     );
     if places.len() < terms(job, gang).at_least {
         return offers;
     }
-    job.header_mut().is_gang_launched = true;
-    (places.len()..size).for_each(|rank| job.finish_task(rank, Outcome::Unused));
+    if gang.ranks_per_index.is_none() {
+        job.header_mut().is_gang_launched = true;
+    }
+    (places.len()..sizes.len()).for_each(|rank| job.finish_task(first + rank, Outcome::Unused));
     let ranks: Arc<[_]> = places.iter().map(|place| place.rank.clone()).collect();
     offers.retain(|offer| {
         let there = places.iter().enumerate().filter(|(_, place)| place.offer == offer.offer);
         let start = |(rank, place): (usize, &layout::Placed)| {
-            let name = job.spec().task_id(rank);
-            job.expect(cx, rank, &name);
+            let position = first + rank;
+            let name = job.spec().task_id(position);
+            job.expect(cx, position, &name);
             let (resources, gang) = (place.resources.clone(), Some(Arc::clone(&ranks)));
-            Start { name, positions: vec![rank], is_batch: false, resources, gang }
+            Start { name, positions: vec![position], is_batch: false, resources, gang }
         };
         let starts: Vec<_> = there.map(start).collect();
         let is_unused = starts.is_empty();
