@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# with_real_slurm.sh ROOT DIR COMMAND...: runs a command beside Debian's Slurm, with one node of 8 CPUs.
-# ROOT has the unpacked packages, and DIR gets the state. The daemons listen on all addresses, so everything runs in
-# namespaces of its own, and ends with the command.
+# with_real_slurm.sh ROOT DIR COMMAND...: runs a command beside Debian's Slurm, with NODES nodes (default 1) of 8
+# CPUs and GPUS imitated GPUs (default 0). ROOT has the unpacked packages, and DIR gets the state. The daemons listen on
+# all addresses, so everything runs in namespaces of its own, and ends with the command.
 set -euo pipefail
 if [[ $$ != 1 ]]; then
     exec unshare --net --mount --uts --pid --fork --kill-child --mount-proc bash "$0" "$@"
 fi
 root=$1 dir=$2
 shift 2
+nodes=${NODES:-1} gpus=${GPUS:-0}
 mkdir -p "$dir"/{state,spool,db,links/sbin}
 for daemon in slurmctld slurmd slurmstepd; do
     ln -s "$daemon-wlm" "$dir/links/sbin/$daemon"
@@ -22,16 +23,27 @@ ip link set lo up
 ip address add 127.0.0.2/8 dev lo
 
 printf '%s\n' ClusterName=headroom 'SlurmctldHost=localhost(127.0.0.1)' SlurmUser=root \
-    "AuthInfo=socket=$dir/munge.sock" "StateSaveLocation=$dir/state" "SlurmdSpoolDir=$dir/spool" \
-    "SlurmctldPidFile=$dir/slurmctld.pid" "SlurmdPidFile=$dir/slurmd.pid" \
-    "SlurmctldLogFile=$dir/slurmctld.log" "SlurmdLogFile=$dir/slurmd.log" \
+    "AuthInfo=socket=$dir/munge.sock" "StateSaveLocation=$dir/state" "SlurmdSpoolDir=$dir/spool/%n" \
+    "SlurmctldPidFile=$dir/slurmctld.pid" "SlurmdPidFile=$dir/slurmd-%n.pid" \
+    "SlurmctldLogFile=$dir/slurmctld.log" "SlurmdLogFile=$dir/slurmd-%n.log" \
     ProctrackType=proctrack/linuxproc TaskPlugin=task/none JobAcctGatherType=jobacct_gather/linux \
     SelectType=select/cons_tres SelectTypeParameters=CR_CPU_Memory DefMemPerCPU=256 MailProg=/bin/true \
     SlurmdParameters=config_overrides KillWait=5 AccountingStorageType=accounting_storage/slurmdbd \
     AccountingStorageHost=127.0.0.1 "AccountingStoragePass=$dir/munge.sock" \
     AccountingStoreFlags=job_comment "SchedulerParameters=${SLURM_SCHEDULER_PARAMETERS:-sched_interval=60}" \
-    'NodeName=node1 NodeHostname=localhost NodeAddr=127.0.0.1 CPUs=8 RealMemory=16000' \
     'PartitionName=guaranteed Nodes=ALL Default=YES State=UP' 'PartitionName=lent Nodes=ALL State=UP' > "$SLURM_CONF"
+gres=
+if ((gpus > 0)); then
+    gres=Gres=gpu:$gpus
+    echo GresTypes=gpu >> "$SLURM_CONF"
+    echo "Name=gpu File=$dir/gpu[0-$((gpus - 1))]" > "$dir/gres.conf"
+    for gpu in $(seq 0 $((gpus - 1))); do
+        ln -s /dev/null "$dir/gpu$gpu"
+    done
+fi
+for node in $(seq "$nodes"); do
+    echo "NodeName=node$node NodeHostname=localhost NodeAddr=127.0.0.1 Port=$((7000 + node)) CPUs=8 RealMemory=16000 $gres"
+done >> "$SLURM_CONF"
 printf '%s\n' AuthType=auth/munge "AuthInfo=socket=$dir/munge.sock" DbdHost=localhost DbdAddr=127.0.0.1 \
     SlurmUser=root StorageType=accounting_storage/mysql StorageHost=127.0.0.1 StorageUser=root \
     "PidFile=$dir/slurmdbd.pid" "LogFile=$dir/slurmdbd.log" > "$dir/slurmdbd.conf"
@@ -57,6 +69,8 @@ await mariadb --no-defaults --socket="$dir/db.sock" -e 'select 1'
 slurmdbd
 await sacctmgr show cluster
 slurmctld -i
-slurmd -N node1
+for node in $(seq "$nodes"); do
+    slurmd -N "node$node"
+done
 await is_idle
 "$@"

@@ -29,6 +29,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Both sides reuse the memory of a small page, and the allocator decides between two.
 const JOBS_PER_PAGE: u32 = 500;
 const TASKS_PER_PAGE: u32 = 1_000;
+/// The rest is dropped.
+const MAX_EXEC_OUTPUT_BYTES: usize = 16 << 20;
 
 pub(crate) struct Cluster {
     address: fn() -> Result<Allocators, String>,
@@ -45,13 +47,23 @@ pub(crate) fn login() -> String {
 }
 
 pub(crate) fn selector(job: &JobRecord, index: Option<u32>) -> JobSelector {
-    let task_id = index.map(|index| format!("{}-{index}", job.name)).unwrap_or_default();
+    let task_id = index.map(|index| task_id(job, Some(index), 0)).unwrap_or_default();
     JobSelector { number: job.number, task_id, login: login(), ..JobSelector::default() }
 }
 
 /// The index of the task that runs the script of a job on several nodes.
 pub(crate) fn first_rank(job: &JobRecord) -> Option<u32> {
     (job.kind() == JobKind::Gang).then_some(0)
+}
+
+/// The task on the node at position `rank` of a job, or of the job with this index in an array.
+pub(crate) fn task_id(job: &JobRecord, index: Option<u32>, rank: u32) -> String {
+    match (index, rank) {
+        (Some(index), 0) => format!("{}-{index}", job.name),
+        (Some(index), _) => format!("{}-{index}.{rank}", job.name),
+        (None, _) if job.kind() == JobKind::Gang => format!("{}-{rank}", job.name),
+        (None, _) => job.name.clone(),
+    }
 }
 
 fn error_of(error: ClientError) -> Error {
@@ -237,15 +249,14 @@ impl Cluster {
         self.call(async |client| client.jobs().list_job_nodes(request.clone()).await).await
     }
 
-    /// Runs one of the commands of `node` inside a job. `input` stays open until it has exited.
+    /// Runs one of the commands of `node` inside a job, and returns its output. `input` stays open until it has exited.
     pub(crate) async fn exec(
         &self,
         job: &JobRecord,
-        index: Option<u32>,
+        task_id: String,
         argv: Vec<String>,
         input: mpsc::Receiver<Input>,
-    ) -> Result<(), Error> {
-        let task_id = index.map_or(job.name.clone(), |_| selector(job, index).task_id);
+    ) -> Result<Vec<u8>, Error> {
         let action = Some(Action::Command(ExecCommand { argv, ..ExecCommand::default() }));
         let start =
             Input::Start(ExecStart { task_id, framework_id: job.framework_id.clone(), action });
@@ -255,9 +266,13 @@ impl Cluster {
         let input = input.map(|input| ExecInput { input: Some(input) });
         let mut output = self.call_once(async |client| client.operator().exec(input).await).await?;
         let mut problem = "the connection to its node broke".to_owned();
+        let mut stdout = Vec::new();
         while let Ok(Some(message)) = output.message().await {
             match message.output {
-                Some(Output::ExitCode(0)) => return Ok(()),
+                Some(Output::ExitCode(0)) => return Ok(stdout),
+                Some(Output::Stdout(data)) if stdout.len() < MAX_EXEC_OUTPUT_BYTES => {
+                    stdout.extend(data)
+                }
                 Some(Output::ExitCode(_)) => break,
                 Some(Output::Stderr(data)) => {
                     String::from_utf8_lossy(&data).trim().clone_into(&mut problem)

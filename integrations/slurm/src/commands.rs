@@ -4,6 +4,7 @@ pub(crate) mod accounts;
 mod common;
 pub(crate) mod sacct;
 pub(crate) mod sbatch;
+pub(crate) mod sbcast;
 pub(crate) mod scancel;
 pub(crate) mod scontrol;
 pub(crate) mod sinfo;

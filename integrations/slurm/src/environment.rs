@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ffi::OsString};
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
 /// The beginnings of variables that describe the job or task in which `sbatch` was called.
-const OF_PARENT_JOB: [&str; 29] = [
+const OF_PARENT_JOB: [&str; 30] = [
     "HEADROOM_GPU_",
     "HEADROOM_HIDDEN_PATHS",
     "HEADROOM_JOB",
@@ -17,6 +17,7 @@ const OF_PARENT_JOB: [&str; 29] = [
     "SLURMD_",
     "SLURM_ARRAY_",
     "SLURM_CPUS_",
+    "SLURM_DISTRIBUTION",
     "SLURM_GPUS",
     "SLURM_GTIDS",
     "SLURM_JOB",

@@ -209,23 +209,47 @@ impl Row {
         Self::new(job, task.index, task.state(), &task.attempts)
     }
 
-    /// Of a job on several nodes, from its task on each.
-    fn of_gang(job: &Rc<Job>, ranks: &[TaskRecord]) -> Self {
-        let record = &job.record;
+    /// Of a job on several nodes, from its task on each. `culprit`: the attempt that explains a failure.
+    fn of_ranks(
+        job: &Rc<Job>,
+        (index, state): (Option<u32>, JobState),
+        ranks: &[TaskRecord],
+        culprit: Option<&TaskAttempt>,
+    ) -> Self {
         let mut row =
-            Self::new(job, None, record.state(), ranks.first().map_or(&[], |rank| &rank.attempts));
+            Self::new(job, index, state, ranks.first().map_or(&[], |rank| &rank.attempts));
         let latest = || ranks.iter().filter_map(|rank| rank.attempts.last());
         if let Some(attempt) = &mut row.attempt {
             row.nodes = latest().map(|it| &*it.hostname).collect::<Vec<_>>().join(",");
             attempt.cpu_seconds = latest().map(|it| it.cpu_seconds).sum();
         }
-        let culprit = record.result.as_ref().and_then(|result| result.attempt.as_deref());
-        if let Some((state, exit)) =
-            culprit.filter(|_| record.state() == JobState::Failed).map(outcome)
-        {
-            return Self { state, exit, ..row };
+        if let Some(culprit) = culprit.filter(|_| state == JobState::Failed) {
+            (row.state, row.exit) = outcome(culprit);
         }
         row
+    }
+
+    fn of_gang(job: &Rc<Job>, ranks: &[TaskRecord]) -> Self {
+        let culprit = job.record.result.as_ref().and_then(|result| result.attempt.as_deref());
+        Self::of_ranks(job, (None, job.record.state()), ranks, culprit)
+    }
+
+    /// Of one index of an array of gangs.
+    fn of_gang_in_array(job: &Rc<Job>, ranks: &[TaskRecord]) -> Self {
+        let has = |state| ranks.iter().any(|rank| rank.state() == state);
+        let state = match ranks[0].state() {
+            first if !first.is_final() => first,
+            // The others exit, or all start again.
+            _ if has(JobState::Waiting) => JobState::Waiting,
+            _ if ranks.iter().any(|rank| !rank.state().is_final()) => JobState::Cancelling,
+            _ if has(JobState::Failed) => JobState::Failed,
+            _ if has(JobState::Cancelled) => JobState::Cancelled,
+            first => first,
+        };
+        let failed = ranks.iter().filter(|rank| rank.state() == JobState::Failed);
+        let culprit =
+            failed.filter_map(|rank| rank.attempts.last()).min_by_key(|it| it.finished_ms);
+        Self::of_ranks(job, (ranks[0].index, state), ranks, culprit)
     }
 
     /// Of a job that is no array, without another call.
@@ -342,7 +366,9 @@ impl Row {
                 "DependencyNeverSatisfied"
             }
             State::Pending if !record.waits_for.is_empty() => "Dependency",
-            State::Pending if summary.max_running > 0 && running >= summary.max_running => {
+            State::Pending
+                if summary.max_running > 0 && running / summary.nodes() >= summary.max_running =>
+            {
                 "JobArrayTaskLimit"
             }
             State::Pending if self.position.as_ref().is_some_and(|it| it.is_at_limit) => {
@@ -403,7 +429,11 @@ impl Filter<'_> {
                 .iter()
                 .all(|(it, _)| !self.states.contains(it));
         for job in jobs.into_iter().map(Rc::new) {
-            if job.is_array() {
+            if job.is_array() && job.summary.nodes() > 1 {
+                let tasks = cluster.tasks(&job.record, Vec::new()).await?;
+                let gangs = tasks.chunk_by(|one, next| one.index == next.index);
+                rows.extend(gangs.map(|ranks| Row::of_gang_in_array(&job, ranks)));
+            } else if job.is_array() {
                 let live =
                     [JobState::Waiting, JobState::Running, JobState::Failing, JobState::Cancelling];
                 let states =

@@ -23,10 +23,13 @@ mod error;
 mod image;
 mod install;
 mod job;
+mod layout;
 mod limits;
 mod node;
 mod placement;
 mod queue;
+#[cfg(test)]
+mod recorded_layouts;
 mod request;
 mod spec;
 mod submission;
@@ -36,20 +39,21 @@ pub use install::{InstallError, Installed, install};
 pub use syntax::values::parse_signal;
 
 use cluster::Cluster;
-use commands::{accounts, sacct, sbatch, scancel, scontrol, sinfo, squeue, srun};
+use commands::{accounts, sacct, sbatch, sbcast, scancel, scontrol, sinfo, squeue, srun};
 use error::Error;
 use headroom_client::Allocators;
 use std::{ffi::OsString, pin::Pin};
 
 /// The names under which the `headroom` binary acts as Slurm.
-pub const COMMANDS: [&str; 9] =
-    ["sacct", "sacctmgr", "sbatch", "scancel", "scontrol", "sinfo", "squeue", "srun", "sshare"];
+pub const COMMANDS: [&str; 10] = [
+    "sacct", "sacctmgr", "sbatch", "sbcast", "scancel", "scontrol", "sinfo", "squeue", "srun",
+    "sshare",
+];
 
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
 #[must_use]
 pub fn has_command(name: &str) -> bool {
-    COMMANDS.contains(&name)
-        || [node::RUN, node::RUN_ON_SEVERAL, node::EXEC, node::SIGNAL, node::STDIN].contains(&name)
+    COMMANDS.contains(&name) || node::COMMANDS.contains(&name)
 }
 
 /// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
@@ -79,13 +83,17 @@ async fn dispatch(command: &str, arguments: &[OsString], cluster: &Cluster) -> R
         "sacct" => sacct::run(arguments, cluster).await,
         "sacctmgr" | "sshare" => accounts::run(command, arguments),
         "sbatch" => sbatch::run(arguments, cluster).await,
+        "sbcast" => sbcast::run(arguments),
         "scancel" => scancel::run(arguments, cluster).await,
         "scontrol" => scontrol::run(arguments, cluster).await,
         "sinfo" => sinfo::run(arguments, cluster).await,
         "squeue" => squeue::run(arguments, cluster).await,
         "srun" => srun::run(arguments, cluster).await,
-        node::RUN | node::RUN_ON_SEVERAL => node::runner::run().await,
+        node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
         node::SIGNAL => node::job_dir::signal(arguments),
+        node::LIST_STEPS => node::step_list::print_all(),
+        node::SIGNAL_STEP => node::step_list::signal(arguments),
+        node::RECEIVE_FILE => sbcast::receive(arguments),
         node::STDIN => node::job_dir::feed_stdin(),
         _ => Err(Error::Usage(format!("Headroom has no Slurm command {command:?}"))),
     }

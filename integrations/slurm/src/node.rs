@@ -9,6 +9,7 @@ mod gang;
 pub(crate) mod job_dir;
 pub(crate) mod runner;
 pub(crate) mod step;
+pub(crate) mod step_list;
 mod step_server;
 mod time_limit;
 
@@ -16,9 +17,25 @@ mod time_limit;
 pub(crate) const RUN: &str = "run-job";
 /// An earlier release refuses this one. With the other, it would run the script on every node.
 pub(crate) const RUN_ON_SEVERAL: &str = "run-job-on-several-nodes";
+/// The same for an array of such jobs, and for nodes of different sizes.
+pub(crate) const RUN_WITH_LAYOUT: &str = "run-job-with-layout";
 pub(crate) const SIGNAL: &str = "signal-job";
 pub(crate) const STDIN: &str = "feed-job";
 pub(crate) const EXEC: &str = "exec-task";
+pub(crate) const LIST_STEPS: &str = "list-steps";
+pub(crate) const SIGNAL_STEP: &str = "signal-step";
+pub(crate) const RECEIVE_FILE: &str = "receive-file";
+pub(crate) const COMMANDS: [&str; 9] = [
+    RUN,
+    RUN_ON_SEVERAL,
+    RUN_WITH_LAYOUT,
+    SIGNAL,
+    STDIN,
+    EXEC,
+    LIST_STEPS,
+    SIGNAL_STEP,
+    RECEIVE_FILE,
+];
 
 /// A task begins as a fork of its node's `headroom`. By this path it finds that binary, even if the file is hidden from
 /// it or was replaced by an upgrade.

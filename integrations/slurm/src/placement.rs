@@ -1,8 +1,18 @@
-//! Chooses a job's partition, and the nodes on which it may run.
+//! Chooses a job's partition, its layout, and the nodes on which it may run.
 
-use crate::{directories::Needs, error::Error, request::Request, spec::partition};
+use crate::{
+    directories::Needs,
+    error::Error,
+    layout::{
+        job::{self, JobLayout},
+        shape::Size,
+    },
+    request::Request,
+    spec::partition,
+};
+use headroom_client::directories::{self, grant_lines, with_proofs};
 use headroom_proto::{
-    jobs::{MAX_DIRECTORY_NODES, add_grant},
+    jobs::MAX_DIRECTORY_NODES,
     v1::{ClientDirectory, DirectoryAccess, JobNode, LaterNodes, ListJobNodesResponse, Resources},
 };
 use std::{collections::BTreeSet, time::Duration};
@@ -16,6 +26,7 @@ const UNAVAILABLE: &str =
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Placement {
     pub(crate) is_lent: bool,
+    pub(crate) layout: JobLayout,
     pub(crate) hostnames: Vec<String>,
     /// The value of `GRANTS_VARIABLE`.
     pub(crate) grants: String,
@@ -33,15 +44,17 @@ fn features(constraint: &str) -> impl Iterator<Item = &str> {
     constraint.split(|it| "&,|[]()*".contains(it)).filter(|it| !it.is_empty())
 }
 
-/// Keeps the nodes that `--nodelist`, `--exclude` and `--constraint` allow. Names that this cluster does not know come
+fn named_count(request: &Request, nodes: &[JobNode]) -> u32 {
+    nodes.iter().filter(|node| request.nodes.contains(&node.hostname)).count() as u32
+}
+
+/// Keeps the nodes that `--exclude` and `--constraint` allow. Names that this cluster does not know come
 /// from a script for another one.
 fn select<'a>(request: &mut Request, nodes: &'a [JobNode]) -> Result<Vec<&'a JobNode>, Error> {
     let mut selected: Vec<_> =
         nodes.iter().filter(|node| !request.excluded.contains(&node.hostname)).collect();
-    match nodes.iter().filter(|node| request.nodes.contains(&node.hostname)).count() {
-        0 if request.nodes.is_empty() => {}
-        0 => request.ignore("nodelist", &request.nodes.join(",")),
-        _ => selected.retain(|node| request.nodes.contains(&node.hostname)),
+    if !request.nodes.is_empty() && named_count(request, nodes) == 0 {
+        request.ignore("nodelist", &request.nodes.join(","));
     }
     let constraint = request.constraint.clone();
     let is_known = |feature: &str| nodes.iter().any(|node| has_feature(node, feature));
@@ -88,24 +101,19 @@ fn later_nodes(
     placement: &Placement,
     cluster: &ListJobNodesResponse,
 ) -> Option<LaterNodes> {
-    let with_proof = |(at, directory): (usize, &ClientDirectory)| {
-        let answers = cluster
-            .nodes
-            .iter()
-            .filter_map(|node| node.directory.iter().chain(&node.other_directories).nth(at));
-        let proof = answers.map(|answer| &answer.proof).find(|proof| !proof.is_empty());
-        let proof = proof.cloned().unwrap_or_default();
-        ClientDirectory { proof, marker: String::new(), ..directory.clone() }
-    };
-    let directories: Vec<_> = asked.iter().enumerate().map(with_proof).collect();
-    directories.first().filter(|directory| !directory.proof.is_empty())?;
+    let directories = with_proofs(asked, &cluster.nodes)?;
     let is_selected = |node: &JobNode| request.nodes.contains(&node.hostname);
     let constraint = &request.constraint;
     let is_wanted = |node: &JobNode| features(constraint).any(|feature| has_feature(node, feature));
     // The features of a node that is yet to join are not known.
     let only = match cluster.nodes.iter().any(is_wanted) {
+        _ if placement.layout.is_pinned => placement.hostnames.clone(),
+        _ if cluster.nodes.iter().any(is_selected) => allowed
+            .iter()
+            .filter(|node| is_selected(node))
+            .map(|node| node.hostname.clone())
+            .collect(),
         true => allowed.iter().map(|node| node.hostname.clone()).collect(),
-        false if cluster.nodes.iter().any(is_selected) => request.nodes.clone(),
         false => Vec::new(),
     };
     let callback = needs.calls_back_to.iter().filter(|_| placement.is_lent);
@@ -126,46 +134,50 @@ fn choose_among_known(
     if cluster.nodes.is_empty() {
         return Err(Error::Unreachable("the cluster has no nodes".into()));
     }
+    let least = request.shape.least_size();
+    let named = named_count(request, &cluster.nodes);
+    let count = request.least_nodes(named)?;
     let is_enough =
-        |size: &Option<Resources>| size.as_ref().is_some_and(|it| it.gpus >= request.gpus.into());
+        |size: &Option<Resources>| size.as_ref().is_some_and(|it| it.gpus >= least.gpus.into());
     let are_gpus_only_lent =
         cluster.nodes.iter().all(|node| node.lends_only || !is_enough(&node.total));
     let is_lent = request
         .is_lent
-        .unwrap_or(cluster.is_lent_default && (request.gpus == 0 || are_gpus_only_lent));
+        .unwrap_or(cluster.is_lent_default && (least.gpus == 0 || are_gpus_only_lent));
     let mut nodes = select(request, &cluster.nodes)?;
     nodes.retain(|node| is_lent || !node.lends_only);
-    if nodes.is_empty() {
+    let has_named = |nodes: &[&JobNode]| {
+        nodes.iter().filter(|node| request.nodes.contains(&node.hostname)).count() as u32
+            >= named.min(count)
+    };
+    if nodes.is_empty() || !has_named(&nodes) {
         let name = partition(is_lent);
         return Err(unavailable(format!(
             "the partition {name} has no node that the options allow; see `sinfo -N`"
         )));
     }
-    let size = |node: &JobNode| {
-        if is_lent { &node.max_lent } else { &node.total }.clone().unwrap_or_default()
-    };
-    type Amount = fn(&Resources) -> f64;
-    let sizes: [(f64, Amount, _); 3] = [
-        (request.cpus.into(), |it| it.cpus, "CPUs"),
-        (request.memory_mib() as f64, |it| it.memory_mib, "MiB of memory"),
-        (request.gpus.into(), |it| it.gpus, "GPUs"),
+    type Amount = fn(Size) -> u64;
+    let kinds: [(Amount, _); 3] = [
+        (|it| it.cpus.into(), "CPUs"),
+        (|it| it.memory_mib, "MiB of memory"),
+        (|it| it.gpus.into(), "GPUs"),
     ];
-    for (needed, amount, unit) in sizes {
-        let most = nodes.iter().map(|node| amount(&size(node))).fold(0.0, f64::max).floor();
-        nodes.retain(|node| amount(&size(node)) >= needed);
+    for (amount, unit) in kinds {
+        let needed = amount(least);
+        let has = |node: &JobNode| amount(for_layout(node, request, is_lent).most);
+        let most = nodes.iter().map(|node| has(node)).max().unwrap_or(0);
+        nodes.retain(|node| has(node) >= needed);
         if nodes.is_empty() {
             let verb = if is_lent { "lends" } else { "has" };
-            let gang = if request.tasks > Some(request.node_count) {
-                "; --nodes spreads its tasks over more nodes"
-            } else {
-                ""
-            };
+            let is_on_one =
+                request.shape.tasks > Some(1) && request.shape.nodes.is_some_and(|it| it.1 == 1);
+            let hint = if is_on_one { "; --nodes keeps its tasks on one node" } else { "" };
             return Err(unavailable(format!(
-                "the job needs {needed} {unit}, and no node {verb} more than {most}{gang}"
+                "the job needs {needed} {unit}, and no node {verb} more than {most}{hint}"
             )));
         }
     }
-    with_directory(&nodes, (request.node_count.max(1) as usize, is_lent), needs).map_err(|error| {
+    with_directory(&nodes, request, (count as usize, named, is_lent), needs).map_err(|error| {
         match error {
             Error::Failed(why) => unavailable(why),
             other => other,
@@ -173,9 +185,33 @@ fn choose_among_known(
     })
 }
 
+fn for_layout(node: &JobNode, request: &Request, is_lent: bool) -> job::Node {
+    let size = |resources: &Option<Resources>| {
+        let Resources { cpus, memory_mib, gpus, .. } = resources.clone().unwrap_or_default();
+        Size { cpus: cpus as u32, memory_mib: memory_mib as u64, gpus: gpus as u32 }
+    };
+    let most = size(if is_lent { &node.max_lent } else { &node.total });
+    let offered = match &node.lendable {
+        _ if !node.connected || node.is_closed => Size::default(),
+        Some(_) if is_lent => {
+            let now = size(&node.lendable);
+            Size {
+                cpus: now.cpus.min(most.cpus),
+                memory_mib: now.memory_mib.min(most.memory_mib),
+                ..most
+            }
+        }
+        _ => most,
+    };
+    let free_cpus = offered.cpus.saturating_sub(node.held_cpus.ceil() as u32);
+    job::Node { most, offered, free_cpus, is_named: request.nodes.contains(&node.hostname) }
+}
+
+/// `count`: the fewest nodes of the job. `named`: how many of the cluster's `--nodelist` has.
 fn with_directory(
     nodes: &[&JobNode],
-    (count, is_lent): (usize, bool),
+    request: &Request,
+    (count, named, is_lent): (usize, u32, bool),
     needs: &Needs,
 ) -> Result<Placement, Error> {
     let mut usable = Vec::new();
@@ -186,19 +222,21 @@ fn with_directory(
             silent = Some(hostname);
             continue;
         };
-        let problem = if access.problem.is_empty() && is_lent {
-            &access.lent_problem
-        } else {
-            &access.problem
-        };
+        let problem = directories::problem(access, is_lent);
         if !problem.is_empty() {
             problems.push(format!("\n{hostname}: {problem}"));
         } else {
             usable.push(*node);
         }
     }
-    if usable.len() >= count {
-        return Ok(among_usable(usable, (count, is_lent), needs));
+    // The nodes whose isolation would make the job fail are left out, unless it does not fit without them.
+    let is_fit = |node: &&JobNode| !is_lent || obstacles(node, needs).iter().all(|it| !it.is_fatal);
+    for nodes in [usable.iter().copied().filter(is_fit).collect(), usable.clone()] {
+        let sizes: Vec<_> = nodes.iter().map(|node| for_layout(node, request, is_lent)).collect();
+        let has_named = sizes.iter().filter(|it| it.is_named).count() >= count.min(named as usize);
+        if has_named && let Some(layout) = job::lay_out(&request.shape, &sizes) {
+            return Ok(on_allowed(&nodes, layout, is_lent, needs));
+        }
     }
     if let Some(hostname) = silent {
         return Err(Error::Unreachable(format!(
@@ -206,6 +244,17 @@ fn with_directory(
         )));
     }
     problems.truncate(MAX_NAMED_NODES);
+    if usable.len() >= count {
+        let sizes = usable.iter().map(|node| for_layout(node, request, is_lent).most);
+        let Size { cpus, memory_mib, gpus } = sizes.fold(Size::default(), Size::max);
+        return Err(Error::Failed(format!(
+            "{} does not fit on the {} nodes that can run the job, with at most {cpus} CPUs, {memory_mib} MiB and \
+             {gpus} GPUs each; see `sinfo -N`{}",
+            request.shape.text,
+            usable.len(),
+            problems.concat()
+        )));
+    }
     if !usable.is_empty() {
         return Err(Error::Failed(format!(
             "the job needs {count} nodes, and only {} can run it; see `sinfo -N`{}",
@@ -220,17 +269,9 @@ fn with_directory(
     )))
 }
 
-/// Leaves out the nodes whose isolation would make the job fail, unless too few others are left.
-fn among_usable(
-    mut nodes: Vec<&JobNode>,
-    (count, is_lent): (usize, bool),
-    needs: &Needs,
-) -> Placement {
-    let is_fit = |node: &&JobNode| !is_lent || obstacles(node, needs).iter().all(|it| !it.is_fatal);
-    if nodes.iter().copied().filter(is_fit).count() >= count {
-        nodes.retain(is_fit);
-    }
-    nodes.truncate(MAX_DIRECTORY_NODES);
+fn on_allowed(nodes: &[&JobNode], layout: JobLayout, is_lent: bool, needs: &Needs) -> Placement {
+    let nodes: Vec<_> =
+        layout.allowed.iter().take(MAX_DIRECTORY_NODES).map(|at| nodes[*at]).collect();
     let warnings =
         nodes.iter().filter(|_| is_lent).map(|node| {
             Vec::from_iter(obstacles(node, needs).iter().map(|it| {
@@ -239,6 +280,7 @@ fn among_usable(
         });
     Placement {
         is_lent,
+        layout,
         hostnames: nodes.iter().map(|node| node.hostname.clone()).collect(),
         grants: grant_lines(nodes.iter().flat_map(|node| &node.directory)),
         home_grants: grant_lines(
@@ -290,12 +332,6 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
         found.push(Obstacle { text, is_fatal: true });
     }
     found
-}
-
-fn grant_lines<'a>(answers: impl Iterator<Item = &'a DirectoryAccess>) -> String {
-    let mut lines = String::new();
-    answers.for_each(|access| add_grant(&mut lines, access));
-    lines
 }
 
 #[cfg(test)]
@@ -360,7 +396,8 @@ mod tests {
             ("-C of-own", "own: hidden"),
             ("-x shop", "Unable to contact"),
             ("-p guaranteed -w shop", "has no node"),
-            ("-p lent -G2", "2 GPUs, and no node lends more than 1"),
+            ("-p lent --gres=gpu:2", "2 GPUs, and no node lends more than 1"),
+            ("-n4 -x away", "--ntasks=4 --exclude=away does not fit on the 1 nodes"),
             ("-N2 -x away", "needs 2 nodes, and only 1"),
         ] {
             assert!(chosen(line).contains(outcome), "{line}: {}", chosen(line));

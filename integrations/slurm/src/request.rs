@@ -3,6 +3,11 @@
 use crate::{
     error::{Error, invalid},
     image,
+    layout::{
+        distribution::Distribution,
+        job::{self, MAX_NODES},
+        shape::{Gpus, Memory, Shape},
+    },
     spec::Warning,
     syntax::{
         hostlist,
@@ -17,16 +22,17 @@ use headroom_jobs::indices::Indices;
 pub(crate) const APPLIED: Table = "
     job-name,J= comment= partition,p= chdir,workdir,D= export= input,i= output,o= error,e= open-mode=
     nodes,N= ntasks,n= ntasks-per-node,tasks-per-node= ntasks-per-gpu= cpus-per-task,c= cpus-per-gpu= mincpus=
+    exclusive? distribution,m= spread-job use-min-nodes
     overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
     nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
     container-image= container-mounts= quiet,Q verbose,v help,usage,h version,V";
 /// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
 pub(crate) const IGNORED: Table = "
     account,A= qos,q= reservation= licenses,L= wckey= mcs-label= priority= prefer= cluster-constraint=
-    mail-type= mail-user= profile= acctg-freq= module= image= exclusive? oversubscribe,share,s time-min= tmp=
+    mail-type= mail-user= profile= acctg-freq= module= image= oversubscribe,share,s time-min= tmp=
     hint= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core= ntasks-per-socket=
-    extra-node-info,B= core-spec,S= thread-spec= distribution,m= mem-bind,mem_bind= gpu-bind= gres-flags=
-    cpu-freq= gpu-freq= switches= network= contiguous spread-job use-min-nodes wait-all-nodes= delay-boot= no-kill,k?
+    extra-node-info,B= core-spec,S= thread-spec= mem-bind,mem_bind= gpu-bind= gres-flags=
+    cpu-freq= gpu-freq= switches= network= contiguous wait-all-nodes= delay-boot= no-kill,k?
     container-name= container-writable container-mount-home no-container-entrypoint no-container-remap-root";
 /// They would change the result.
 pub(crate) const REFUSED: Table = "
@@ -34,18 +40,13 @@ pub(crate) const REFUSED: Table = "
     container-workdir= container-save= container-entrypoint container-remap-root container-env= no-container-mount-home";
 
 pub(crate) const CLUSTER_NAME: &str = "headroom";
-pub(crate) const DEFAULT_MIB_PER_CPU: u64 = 256;
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
-/// `srun` has a connection to each.
-const MAX_NODES: u32 = 256;
 const MAX_COUNT: u32 = 1_000_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Memory {
-    Node(u64),
-    PerCpu(u64),
-    PerGpu(u64),
-}
+/// The options that a [`Shape`] is made of, or that choose nodes.
+const OF_SHAPE: Table = "
+    nodes ntasks ntasks-per-node ntasks-per-gpu cpus-per-task cpus-per-gpu mincpus exclusive mem mem-per-cpu mem-per-gpu
+    gres gpus gpus-per-node gpus-per-task nodelist exclude relative";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Request {
@@ -53,17 +54,7 @@ pub(crate) struct Request {
     pub(crate) comment: String,
     /// `None`: the cluster's default.
     pub(crate) is_lent: Option<bool>,
-    /// `None`: one for each node, and the job's environment does not say so. Likewise for the next one.
-    pub(crate) tasks: Option<u32>,
-    pub(crate) cpus_per_task: Option<u32>,
-    pub(crate) tasks_per_node: Option<u32>,
-    pub(crate) gpus_per_task: Option<u32>,
-    pub(crate) node_count: u32,
-    /// On each node, as are the next two.
-    pub(crate) cpus: u32,
-    pub(crate) gpus: u32,
-    /// `None`: no limit.
-    pub(crate) memory: Option<Memory>,
+    pub(crate) shape: Shape,
     pub(crate) time_limit_min: u32,
     pub(crate) warning: Option<Warning>,
     pub(crate) array: Option<(Indices, Option<u32>)>,
@@ -84,6 +75,11 @@ pub(crate) fn refused(name: &str) -> Error {
     Error::Usage(format!(
         "Headroom does not support --{name}, and ignoring it would change the result"
     ))
+}
+
+fn option_text(name: &str, value: &str) -> String {
+    let equals = if value.is_empty() { "" } else { "=" };
+    format!("--{name}{equals}{}", value.escape_debug())
 }
 
 fn value<T>(
@@ -149,12 +145,7 @@ impl Request {
         };
         request.read_in_order(options)?;
         request.read_partition(options);
-        request.read_size(options, 1)?;
-        if request.array.is_some() && request.node_count > 1 {
-            return Err(Error::Usage(
-                "the tasks of an array run on one node each; submit one job for each index".into(),
-            ));
-        }
+        request.read_shape(options)?;
         Ok(request)
     }
 
@@ -167,9 +158,17 @@ impl Request {
                     .ok_or_else(|| invalid(name, text))
             };
             match *name {
-                "mem" => self.memory = mib()?.map(Memory::Node),
-                "mem-per-cpu" => self.memory = mib()?.map(Memory::PerCpu),
-                "mem-per-gpu" => self.memory = mib()?.map(Memory::PerGpu),
+                "mem" => self.shape.memory = mib()?.map(Memory::Node),
+                "mem-per-cpu" => self.shape.memory = mib()?.map(Memory::PerCpu),
+                "mem-per-gpu" => self.shape.memory = mib()?.map(Memory::PerGpu),
+                "spread-job" | "use-min-nodes" => {
+                    self.shape.prefers_many_nodes = Some(*name == "spread-job")
+                }
+                // These only say with whom the job shares its nodes.
+                "exclusive" if ["user", "mcs", "topo"].contains(&text.as_str()) => {
+                    self.ignore(name, text)
+                }
+                "exclusive" => self.shape.is_exclusive = true,
                 "requeue" | "no-requeue" => self.no_requeue = *name == "no-requeue",
                 "begin" if text != "now" => return Err(refused(name)),
                 "kill-on-invalid-dep" if !["yes", "no"].contains(&&*text.to_lowercase()) => {
@@ -187,8 +186,7 @@ impl Request {
     }
 
     pub(crate) fn ignore(&mut self, name: &str, value: &str) {
-        let equals = if value.is_empty() { "" } else { "=" };
-        let option = format!("--{name}{equals}{}", value.escape_debug());
+        let option = option_text(name, value);
         if !self.ignored.contains(&option) {
             self.ignored.push(option);
         }
@@ -224,62 +222,79 @@ impl Request {
         Ok(Some(sum))
     }
 
-    /// `usual_nodes`: their number, unless the options imply one.
-    pub(crate) fn read_size(&mut self, options: &Options, usual_nodes: u32) -> Result<(), Error> {
+    fn read_shape(&mut self, options: &Options) -> Result<(), Error> {
         let number = |name| value(options, name, count);
-        let named_tasks = number("ntasks")?;
-        self.tasks_per_node = number("ntasks-per-node")?;
-        self.cpus_per_task = number("cpus-per-task")?;
-        self.gpus_per_task = self.read_gpus(options, "gpus-per-task")?.filter(|count| *count > 0);
-
-        let range =
-            |text: &str| count(text.split('-').next()?).zip(count(text.rsplit('-').next()?));
-        let needed = named_tasks.zip(self.tasks_per_node).map(|(all, each)| all.div_ceil(each));
-        let nodes = match value(options, "nodes", range)? {
-            Some((_, most)) if needed > Some(most) => {
-                return Err(Error::Usage(
-                    "--ntasks is more than --nodes times --ntasks-per-node".into(),
-                ));
-            }
-            Some((least, _)) => least.max(needed.unwrap_or(1)),
-            None => needed.unwrap_or(usual_nodes),
+        let range = |text: &str| {
+            let (least, most) = text.split_once('-').unwrap_or((text, text));
+            count(least).zip(count(most)).filter(|(least, most)| least <= most)
         };
-        // As in Slurm, no node is left without a task.
-        let nodes = nodes.min(named_tasks.unwrap_or(nodes));
-        if nodes > MAX_NODES {
+        let mut gpus = |name| Ok::<_, Error>(self.read_gpus(options, name)?.filter(|it| *it > 0));
+        let gpus_per_task = gpus("gpus-per-task")?;
+        let gpus_per_node = gpus("gpus-per-node")?;
+        let total = gpus("gpus")?;
+        let per_node = gpus("gres")?.max(gpus_per_node);
+        let mut nodes = value(options, "nodes", range)?;
+        if let Some((total, each)) = total.zip(per_node) {
+            nodes = nodes.or(Some((total.div_ceil(each), total.div_ceil(each))));
+        }
+        let given = options.given.iter().filter(|(name, _)| options::has(OF_SHAPE, name));
+        let text =
+            given.map(|(name, value)| option_text(name, value)).collect::<Vec<_>>().join(" ");
+        self.shape = Shape {
+            nodes,
+            tasks: number("ntasks")?,
+            tasks_per_node: number("ntasks-per-node")?,
+            tasks_per_gpu: number("ntasks-per-gpu")?,
+            cpus_per_task: number("cpus-per-task")?,
+            cpus_per_gpu: number("cpus-per-gpu")?,
+            min_cpus: number("mincpus")?,
+            gpus: per_node.map(Gpus::PerNode).or(total.map(Gpus::Total)),
+            gpus_per_node,
+            gpus_per_task,
+            overcommits: options.has("overcommit"),
+            distribution: self.read_distribution(options)?,
+            first_node: value(options, "relative", |text| text.parse().ok())?.unwrap_or(0),
+            text,
+            ..std::mem::take(&mut self.shape)
+        };
+        if let Some(least) = nodes.map(|(least, _)| least).filter(|least| *least > MAX_NODES) {
             return Err(Error::Usage(format!(
-                "the job needs {nodes} nodes, and can have {MAX_NODES}"
+                "--nodes is {least}, and a job can have {MAX_NODES}"
             )));
         }
-        self.node_count = nodes;
-
-        let mut all_gpus = self.read_gpus(options, "gpus")?.unwrap_or(0);
-        for name in ["gres", "gpus-per-node"] {
-            all_gpus =
-                self.read_gpus(options, name)?.unwrap_or(0).saturating_mul(nodes).max(all_gpus);
+        if let Some(((total, each), (least, _))) = total.zip(per_node).zip(nodes)
+            && total > each.saturating_mul(least)
+        {
+            return Err(Error::Usage("--gpus is more than --nodes times the GPUs of each".into()));
         }
-        self.gpus = all_gpus.div_ceil(nodes);
-        let by_gpus = number("ntasks-per-gpu")?.map(|tasks| tasks.saturating_mul(all_gpus.max(1)));
-        let by_gpus =
-            by_gpus.or(self.gpus_per_task.map(|each| all_gpus / each).filter(|tasks| *tasks > 0));
-        self.tasks = named_tasks.or(self.tasks_per_node.map(|each| each * nodes)).or(by_gpus);
-        let tasks = self.tasks.unwrap_or(1).div_ceil(nodes);
-        self.gpus = self.gpus.max(self.gpus_per_task.unwrap_or(0).saturating_mul(tasks));
-        let of_tasks = self
-            .cpus_per_task
-            .unwrap_or(1)
-            .saturating_mul(if options.has("overcommit") { 1 } else { tasks });
-        let of_gpus = number("cpus-per-gpu")?.unwrap_or(0).saturating_mul(self.gpus);
-        self.cpus = of_tasks.max(of_gpus).max(number("mincpus")?.unwrap_or(0));
         Ok(())
     }
 
-    pub(crate) fn memory_mib(&self) -> u64 {
-        match self.memory.unwrap_or(Memory::PerCpu(DEFAULT_MIB_PER_CPU)) {
-            Memory::Node(mib) => mib,
-            Memory::PerCpu(mib) => mib.saturating_mul(self.cpus.into()),
-            Memory::PerGpu(mib) => mib.saturating_mul(self.gpus.max(1).into()),
+    /// What follows the first word is about sockets and cores, or leaves nodes out.
+    fn read_distribution(&mut self, options: &Options) -> Result<Distribution, Error> {
+        let Some(text) = options.get("distribution") else { return Ok(Distribution::Block) };
+        let (first, rest) = text.split_once([':', ',']).unwrap_or((text, ""));
+        if !rest.is_empty() {
+            self.ignored.push(format!("{} of --distribution", rest.escape_debug()));
         }
+        match (first, first.strip_prefix("plane=").and_then(count)) {
+            ("block" | "*" | "", _) => Ok(Distribution::Block),
+            ("cyclic", _) => Ok(Distribution::Plane(1)),
+            (_, Some(size)) => Ok(Distribution::Plane(size)),
+            _ => Err(refused(&format!("distribution={}", first.escape_debug()))),
+        }
+    }
+
+    /// The fewest nodes that a job can have. `named`: how many of the cluster's `--nodelist` has.
+    pub(crate) fn least_nodes(&self, named: u32) -> Result<u32, Error> {
+        let counts = job::node_counts(&self.shape, named);
+        if counts.is_empty() {
+            return Err(Error::Usage(format!(
+                "no number of nodes up to {MAX_NODES} goes with {}: each needs a task, and a GPU of --gpus",
+                self.shape.text
+            )));
+        }
+        Ok(*counts.start())
     }
 
     /// One line about all that is ignored, and one for each warning.
@@ -299,38 +314,19 @@ pub(crate) mod tests {
 
     pub(crate) fn request(line: &str) -> Result<Request, String> {
         let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
-        let options = Options::parse(&[APPLIED, IGNORED, REFUSED], &words, Operands::Last);
+        let options = Options::parse(
+            &[APPLIED, IGNORED, REFUSED, "exact overlap relative,r="],
+            &words,
+            Operands::Last,
+        );
         options.and_then(|options| Request::of(&options)).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn sizes_follow_from_all_their_options() {
-        for (line, size) in [
-            ("", (1, 256, 0)),
-            ("-n4 --ntasks-per-node=16 --mem-per-cpu=512", (4, 2_048, 0)),
-            ("-N 1-4 --tasks-per-node 2 -c3 --mem-per-cpu=1 --mem 1g", (6, 1_024, 0)),
-            (
-                "--ntasks-per-node=4 --gpus-per-node=4 --cpus-per-gpu=2 --mem-per-gpu=1G",
-                (8, 4_096, 4),
-            ),
-            ("--gres=gpu:v100:2", (1, 256, 2)),
-            ("--gres=gpu", (1, 256, 1)),
-            ("-n2 --gpus-per-task=a100:2", (2, 512, 4)),
-            ("-n8 -O --mem=0", (1, 256, 0)),
-            ("-N2 --mem=64G", (1, 65_536, 0)),
-            ("-n8 --ntasks-per-node=4", (4, 1_024, 0)),
-            ("-N2 -n5 -c2 --mem-per-cpu=100", (6, 600, 0)),
-            ("-N5 --gpus=20 --ntasks-per-node=4 -c12 --mem=1G", (48, 1_024, 4)),
-        ] {
-            let request = request(line).expect(line);
-            assert_eq!((request.cpus, request.memory_mib(), request.gpus), size, "{line}");
-        }
     }
 
     #[test]
     fn what_would_change_the_result_is_refused_and_the_rest_is_named() {
         for (line, cause) in [
-            ("-N257", "256"),
+            ("-N257", "--nodes"),
+            ("-m arbitrary", "--distribution"),
             ("--begin=18:00", "--begin"),
             ("--gres=fpga:1", "--gres=fpga"),
             ("--uid=5", "--uid"),
@@ -340,10 +336,10 @@ pub(crate) mod tests {
             assert!(request(line).is_err_and(|error| error.contains(cause)), "{line}");
         }
         let request =
-            request("-A lab -p gpu --exclusive -A lab --gres gpu:v100:1").expect("a request");
+            request("-A lab -p gpu --exclusive=user -A lab --gres gpu:v100:1").expect("a request");
         assert_eq!(
             request.ignored,
-            ["--account=lab", "--exclusive", "--partition=gpu", "the GPU type v100"]
+            ["--account=lab", "--exclusive=user", "--partition=gpu", "the GPU type v100"]
         );
     }
 }

@@ -1,6 +1,15 @@
 //! What is stored with a Slurm job, as JSON. Later releases read it, so new fields need defaults.
 
-use crate::{error::Error, limits::Limits, syntax::job_id::TaskNumbers};
+use crate::{
+    error::Error,
+    layout::{
+        job::MAX_NODES,
+        shape::{Gpus, Size},
+        step,
+    },
+    limits::Limits,
+    syntax::job_id::TaskNumbers,
+};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use flate2::{
     Compression,
@@ -13,6 +22,7 @@ use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
     io::{BufReader, Read as _},
+    iter::{repeat, repeat_n},
     os::unix::ffi::OsStringExt as _,
 };
 
@@ -48,11 +58,14 @@ pub(crate) struct Summary {
     /// Besides the one that runs the script.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) other_nodes: u32,
-    /// On each node, as are the next two.
+    /// The most that it has on a node, as are the next two.
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) gpus: u32,
+    /// If its nodes differ: so many of each size, in their order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) uneven_sizes: Vec<(u32, Size)>,
     /// 0: none, also in the next one.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) time_limit_min: u32,
@@ -96,9 +109,32 @@ impl Summary {
         self.other_nodes.saturating_add(1)
     }
 
+    pub(crate) fn set_sizes(&mut self, sizes: &[Size]) {
+        let most = sizes.iter().copied().fold(Size::default(), Size::max);
+        self.other_nodes = sizes.len().saturating_sub(1) as u32;
+        self.cpus = most.cpus;
+        self.memory_mib = most.memory_mib;
+        self.gpus = most.gpus;
+        let runs = sizes.chunk_by(|one, next| one == next).map(|run| (run.len() as u32, run[0]));
+        self.uneven_sizes =
+            if sizes.iter().all(|size| *size == most) { Vec::new() } else { runs.collect() };
+    }
+
+    /// What it has on each of its nodes. Anybody can write such a label, so the count is bounded.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = Size> {
+        let most = Size { cpus: self.cpus, memory_mib: self.memory_mib, gpus: self.gpus };
+        let uneven =
+            self.uneven_sizes.iter().flat_map(|(count, size)| repeat_n(*size, *count as usize));
+        uneven.chain(repeat(most)).take(self.nodes().min(MAX_NODES) as usize)
+    }
+
     /// The sum over its nodes.
-    pub(crate) fn total(&self, on_each: impl Into<u64>) -> u64 {
-        on_each.into().saturating_mul(self.nodes().into())
+    pub(crate) fn total(&self) -> Size {
+        self.sizes().fold(Size::default(), |sum, size| Size {
+            cpus: sum.cpus.saturating_add(size.cpus),
+            memory_mib: sum.memory_mib.saturating_add(size.memory_mib),
+            gpus: sum.gpus.saturating_add(size.gpus),
+        })
     }
 
     pub(crate) const fn partition(&self) -> &'static str {
@@ -136,7 +172,16 @@ pub(crate) struct JobSpec {
     pub(crate) tasks: u32,
     pub(crate) cpus_per_task: u32,
     pub(crate) gpus_per_task: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gpus: Option<Gpus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gpus_per_node: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tasks_per_gpu: Option<u32>,
     pub(crate) overcommits: bool,
+    /// It is an array of jobs on several nodes. In any other such job, a task's index is its node's position.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_gang_array: bool,
     pub(crate) umask: Option<u32>,
     pub(crate) limits: Limits,
     /// As its user has named it. Empty: none.
@@ -148,6 +193,27 @@ pub(crate) struct JobSpec {
 }
 
 impl JobSpec {
+    /// `position`: that of the caller's node among `nodes`. `tasks`: its `SLURM_NTASKS`.
+    pub(crate) fn for_steps(
+        &self,
+        nodes: Vec<String>,
+        position: usize,
+        tasks: Option<u32>,
+    ) -> step::Job {
+        step::Job {
+            nodes,
+            sizes: self.summary.sizes().collect(),
+            position,
+            tasks,
+            cpus_per_task: self.cpus_per_task,
+            gpus: self.gpus,
+            gpus_per_node: self.gpus_per_node,
+            gpus_per_task: self.gpus_per_task,
+            tasks_per_gpu: self.tasks_per_gpu,
+            overcommits: self.overcommits,
+        }
+    }
+
     /// The value of [`VARIABLE`]: JSON, which is compressed and in Base64 only if it has to be, because older nodes do
     /// not read that.
     pub(crate) fn encode(&self) -> Result<String, Error> {

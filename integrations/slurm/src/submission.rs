@@ -8,10 +8,15 @@ use crate::{
     error::{Error, invalid},
     image,
     job::Job,
+    layout::{
+        distribution::Distribution,
+        job::{self, JobLayout},
+        shape::{DEFAULT_MIB_PER_CPU, Memory, Shape, Size},
+    },
     limits::Limits,
     node,
     placement::{self, Placement},
-    request::{CLUSTER_NAME, DEFAULT_MIB_PER_CPU, Memory, Request, refused},
+    request::{CLUSTER_NAME, Request, refused},
     spec::{self, Bytes, JobSpec, Summary},
     syntax::{
         hostlist,
@@ -63,15 +68,11 @@ pub(crate) fn describe(
         name: request.name.clone().unwrap_or_else(|| name.to_owned()),
         login: login(),
         comment: request.comment.clone(),
-        is_lent: false,
-        other_nodes: request.node_count - 1,
-        cpus: request.cpus,
-        memory_mib: request.memory_mib(),
-        gpus: request.gpus,
         time_limit_min: request.time_limit_min,
         max_running: request.array.as_ref().and_then(|(_, limit)| *limit).unwrap_or(0),
         no_requeue: request.no_requeue,
         task_numbers: request.array.as_ref().and_then(|(indices, _)| TaskNumbers::of(indices)),
+        ..Summary::default()
     };
     // It can only be read by setting it.
     let own_umask = umask(Mode::all());
@@ -91,56 +92,79 @@ pub(crate) fn describe(
             && (options.has("get-user-env") || !environment::exports_all(export)),
         appends: request.appends.unwrap_or(false),
         warning: request.warning,
-        tasks: request.tasks.unwrap_or(request.node_count),
         image: request.image.clone(),
-        secret: if request.node_count > 1 {
-            Uuid::new_v4().simple().to_string()
-        } else {
-            String::new()
-        },
-        cpus_per_task: request.cpus_per_task.unwrap_or(1),
-        gpus_per_task: request.gpus_per_task,
-        overcommits: options.has("overcommit"),
         ..spec
     })
 }
 
-/// Those that are known before the job starts.
+/// Those that are known before the job has a layout.
 fn variables(request: &Request) -> impl Iterator<Item = (&'static str, String)> {
-    let nodes = request.node_count;
-    let gpus = Some(request.gpus).filter(|gpus| *gpus > 0);
     let indices = request.array.as_ref().map(|(indices, _)| indices);
     let step = indices.map(|it| if let [range] = it.ranges() { range.step } else { 1 });
     let counts = [
-        ("SLURM_NTASKS", request.tasks),
-        ("SLURM_NPROCS", request.tasks),
-        ("SLURM_NTASKS_PER_NODE", request.tasks_per_node),
-        ("SLURM_CPUS_PER_TASK", request.cpus_per_task),
-        ("SLURM_CPUS_ON_NODE", Some(request.cpus)),
-        ("SLURM_GPUS", gpus.map(|each| each.saturating_mul(nodes))),
-        ("SLURM_GPUS_PER_NODE", gpus),
-        ("SLURM_GPUS_ON_NODE", gpus),
-        ("SLURM_GPUS_PER_TASK", request.gpus_per_task),
         ("SLURM_ARRAY_TASK_COUNT", indices.map(|it| it.count() as u32)),
         ("SLURM_ARRAY_TASK_MIN", indices.and_then(|it| it.get(0))),
         ("SLURM_ARRAY_TASK_MAX", indices.and_then(|it| it.get(it.count() - 1))),
         ("SLURM_ARRAY_TASK_STEP", step),
     ];
-    let memory =
-        request.memory.or(Some(Memory::PerCpu(DEFAULT_MIB_PER_CPU))).map(|memory| match memory {
-            Memory::Node(mib) => ("SLURM_MEM_PER_NODE", mib.to_string()),
-            Memory::PerCpu(mib) => ("SLURM_MEM_PER_CPU", mib.to_string()),
-            Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
-        });
     let counts = counts.into_iter().filter_map(|(name, count)| Some((name, count?.to_string())));
-    counts.chain(memory).chain([
-        ("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned()),
-        (
-            "SLURM_TASKS_PER_NODE",
-            hostlist::counts(&hostlist::distribute(request.tasks.unwrap_or(nodes), nodes)),
-        ),
-        ("SLURM_JOB_CPUS_PER_NODE", hostlist::counts(&vec![request.cpus; nodes as usize])),
-    ])
+    counts.chain([("SLURM_CLUSTER_NAME", CLUSTER_NAME.to_owned())])
+}
+
+/// Gives a job its sizes, the defaults of its steps, and the variables that describe them.
+pub(crate) fn add_layout(spec: &mut JobSpec, shape: &Shape, layout: &JobLayout) {
+    spec.summary.set_sizes(&layout.sizes);
+    let nodes = spec.summary.nodes();
+    spec.tasks = layout.tasks.unwrap_or(nodes);
+    spec.cpus_per_task = shape.cpus_per_task.unwrap_or(1);
+    spec.gpus = shape.gpus;
+    spec.gpus_per_node = shape.gpus_per_node;
+    spec.gpus_per_task = shape.gpus_per_task;
+    spec.tasks_per_gpu = shape.tasks_per_gpu;
+    spec.overcommits = shape.overcommits;
+    let first = layout.sizes.first().copied().unwrap_or_default();
+    let positive = |count: u32| Some(count).filter(|count| *count > 0);
+    let gpus = shape.gpus.map_or(spec.summary.total().gpus, |gpus| gpus.total(nodes));
+    let counts = [
+        ("SLURM_NTASKS", layout.tasks),
+        ("SLURM_NPROCS", layout.tasks),
+        ("SLURM_NTASKS_PER_NODE", shape.tasks_per_node),
+        ("SLURM_CPUS_PER_TASK", shape.cpus_per_task),
+        ("SLURM_CPUS_ON_NODE", Some(first.cpus)),
+        ("SLURM_GPUS", positive(gpus)),
+        ("SLURM_GPUS_PER_NODE", positive(gpus.div_ceil(nodes))),
+        ("SLURM_GPUS_ON_NODE", positive(first.gpus)),
+        ("SLURM_GPUS_PER_TASK", shape.gpus_per_task),
+    ];
+    let counts = counts.into_iter().filter_map(|(name, count)| Some((name, count?.to_string())));
+    let memory = match shape.memory.unwrap_or(Memory::PerCpu(DEFAULT_MIB_PER_CPU)) {
+        Memory::Node(mib) => ("SLURM_MEM_PER_NODE", mib.to_string()),
+        Memory::PerCpu(mib) => ("SLURM_MEM_PER_CPU", mib.to_string()),
+        Memory::PerGpu(mib) => ("SLURM_MEM_PER_GPU", mib.to_string()),
+    };
+    let distribution = match shape.distribution {
+        Distribution::Block => None,
+        Distribution::Plane(1) => Some("cyclic".to_owned()),
+        Distribution::Plane(size) => Some(format!("plane={size}")),
+    };
+    let cpus: Vec<_> = layout.sizes.iter().map(|size| size.cpus).collect();
+    let variables = counts.chain(distribution.map(|it| ("SLURM_DISTRIBUTION", it))).chain([
+        memory,
+        ("SLURM_TASKS_PER_NODE", hostlist::counts(&layout.tasks_per_node)),
+        ("SLURM_JOB_CPUS_PER_NODE", hostlist::counts(&cpus)),
+    ]);
+    spec.environment.extend(variables.map(|(name, value)| (Bytes::of(name), Bytes::of(value))));
+}
+
+fn describe_sizes(summary: &Summary) -> String {
+    let amounts =
+        |Size { cpus, memory_mib, gpus }| format!("{cpus} CPUs, {memory_mib} MiB and {gpus} GPUs");
+    let each = amounts(summary.sizes().next().unwrap_or_default());
+    match summary.nodes() {
+        1 => each,
+        count if summary.uneven_sizes.is_empty() => format!("{each} on each of {count} nodes"),
+        count => format!("{} in all on {count} nodes", amounts(summary.total())),
+    }
 }
 
 pub(crate) async fn submit(
@@ -153,8 +177,27 @@ pub(crate) async fn submit(
     let needs = Needs::of(&spec);
     let (nodes, mut placement) = place(cluster, request, &needs).await?;
     request.warnings.append(&mut placement.warnings);
-    if options.has("mem") && request.memory.is_none() {
-        let mib = request.memory_mib();
+    request.warnings.extend(job::warnings(&request.shape, &placement.layout));
+    add_layout(&mut spec, &request.shape, &placement.layout);
+    if spec.summary.nodes() > 1 {
+        spec.secret = Uuid::new_v4().simple().to_string();
+        spec.is_gang_array = request.array.is_some();
+    }
+    if spec.is_gang_array && !nodes.has_gang_layouts {
+        return Err(Error::Failed(
+            "the allocator's release runs each task of an --array on one node; upgrade it, or submit one job for each \
+             index"
+                .into(),
+        ));
+    }
+    if request.shape.is_exclusive && placement.is_lent {
+        request.warnings.push(format!(
+            "--exclusive takes what the nodes lend now, and their owners go on working: {}",
+            describe_sizes(&spec.summary)
+        ));
+    }
+    if options.has("mem") && request.shape.memory.is_none() {
+        let mib = spec.summary.memory_mib;
         request.warnings.push(format!(
             "--mem=0 reserves {mib} MiB and sets no limit; name a size to reserve more"
         ));
@@ -172,15 +215,9 @@ pub(crate) async fn submit(
         job.reserved_numbers = spec.summary.task_numbers.map_or(0, |numbers| numbers.count);
     }
     if options.has("test-only") {
-        let Summary { cpus, memory_mib, gpus, .. } = spec.summary;
         let partition = spec.summary.partition();
-        let nodes = match spec.summary.nodes() {
-            1 => String::new(),
-            count => format!(" on each of {count} nodes"),
-        };
-        crate::error::note(&format!(
-            "sbatch: the job would get {cpus} CPUs, {memory_mib} MiB and {gpus} GPUs{nodes} in partition {partition}"
-        ));
+        let sizes = describe_sizes(&spec.summary);
+        crate::error::note(&format!("sbatch: the job would get {sizes} in partition {partition}"));
         return Err(Error::Exit(0));
     }
     if !spec.image.is_empty() {
@@ -335,15 +372,19 @@ fn framework(
         .filter(|(_, lines)| !lines.is_empty())
         .map(|(name, lines)| (name.to_owned(), lines))
         .collect();
-    let last_rank = Some(spec.summary.other_nodes).filter(|count| *count > 0);
-    let argv = node::command(
-        last_rank.map_or(node::RUN, |_| node::RUN_ON_SEVERAL),
-        [spec.command.clone()],
-    );
+    let summary = &spec.summary;
+    let last_rank = Some(summary.other_nodes).filter(|count| *count > 0);
+    let is_uneven = !summary.uneven_sizes.is_empty();
+    let runner = match last_rank {
+        None => node::RUN,
+        Some(_) if is_uneven || spec.is_gang_array => node::RUN_WITH_LAYOUT,
+        Some(_) => node::RUN_ON_SEVERAL,
+    };
+    let argv = node::command(runner, [spec.command.clone()]);
     let mut task = TaskInfo {
         command: Some(Command { argv, environment, ..Command::default() }),
         limit_memory_mib: Some(
-            request.memory.map_or(NO_LIMIT_MIB, |_| request.memory_mib() as f64),
+            request.shape.memory.map_or(NO_LIMIT_MIB, |_| summary.memory_mib as f64),
         ),
         kill_grace_ms: Some(KILL_WAIT_S * 1_000),
         fails_on_memory_kill: true,
@@ -355,15 +396,19 @@ fn framework(
         ..TaskInfo::default()
     };
     store_spec(spec, &mut task)?;
-    let (cpus, memory_mib, gpus) =
-        (request.cpus.into(), request.memory_mib() as f64, request.gpus.into());
+    let resources = |Size { cpus, memory_mib, gpus }| Resources {
+        cpus: cpus.into(),
+        memory_mib: memory_mib as f64,
+        gpus: gpus.into(),
+        ..Resources::default()
+    };
     let ranges = request.array.iter().flat_map(|(indices, _)| indices.ranges());
     let index_ranges: Vec<_> =
         ranges.map(|it| IndexRange { first: it.first, last: it.last, step: it.step }).collect();
     let one = JobTask {
         task: Some(task),
         wanted: Some(Wanted {
-            resources: Some(Resources { cpus, memory_mib, gpus, ..Resources::default() }),
+            resources: Some(resources(summary.sizes().fold(Size::default(), Size::max))),
             ..Wanted::default()
         }),
         hostnames: placement.hostnames,
@@ -376,14 +421,23 @@ fn framework(
         with_job_variables: true,
         ..JobTask::default()
     };
-    let terms = Some(v1::Gang { per_agent: 1, ports: 1, ..v1::Gang::default() });
+    let gang = v1::JobGang {
+        terms: Some(v1::Gang { per_agent: 1, ports: 1, ..v1::Gang::default() }),
+        ranks_per_index: if spec.is_gang_array { summary.nodes() } else { 0 },
+        rank_resources: if is_uneven {
+            summary.sizes().map(resources).collect()
+        } else {
+            Vec::new()
+        },
+        ..v1::JobGang::default()
+    };
     Ok(FrameworkInfo {
         name: unique_name(&spec.summary.name),
         accepts_revocable: placement.is_lent,
         only_revocable: placement.is_lent,
         job: Some(v1::Job {
             tasks: vec![one],
-            gang: last_rank.map(|_| v1::JobGang { terms, ..v1::JobGang::default() }),
+            gang: last_rank.map(|_| gang),
             later_nodes: placement.later_nodes,
             ..v1::Job::default()
         }),

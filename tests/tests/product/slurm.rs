@@ -4,6 +4,7 @@ mod calls;
 mod directories;
 mod installation;
 mod jobs;
+mod layouts;
 mod preemption;
 
 use headroom_tests::{

@@ -5,9 +5,9 @@ use crate::slurm::{Site, source};
 use headroom_tests::{LONG, ReferenceCluster, Started, Workspace};
 use std::{
     env, fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
-    thread::sleep,
+    thread::{self, sleep},
     time::{Duration, Instant},
 };
 
@@ -18,8 +18,12 @@ const SUM_OF_FILES: &str = "echo sum=$(($(cat *.square | paste -sd+)))";
 
 /// Ann has `~/project`, `~/venv` and `~/data`, and works in the first with the second active.
 fn cluster(node_cpus: u32) -> ReferenceCluster {
-    let installed =
-        PathBuf::from(env::var("HEADROOM_SLURM_CLIENTS").expect("run by `cargo xtask test slurm`"));
+    cluster_with("HEADROOM_SLURM_CLIENTS", node_cpus)
+}
+
+/// `variable` names the directory with the virtual environment.
+fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
+    let installed = PathBuf::from(env::var(variable).expect("run by `cargo xtask test slurm`"));
     let mut cluster = ReferenceCluster::without_nodes(&[
         (&installed.join("venv"), "/home/ann/venv"),
         (&installed, "/mnt/installed"),
@@ -119,6 +123,76 @@ fn mpi_ranks_find_each_other() {
 
 #[test]
 #[ignore = "cargo xtask test slurm"]
+fn open_mpi_runs_under_mpirun_and_srun_says_that_its_ranks_do_not_meet() {
+    let cluster = cluster_with("HEADROOM_OPEN_MPI", 4 * NODE_CPUS);
+    let ann = cluster.login.shell("ann");
+    ann.write_file("sum.py", "from mpi4py import MPI\nprint('sum', MPI.COMM_WORLD.allreduce(1))\n");
+    let run = |line: &str| {
+        ann.out(&format!("sbatch -QW -N2 -o out --wrap '{line}' || echo failed; cat out"))
+    };
+    assert_eq!(run("mpirun python sum.py").matches("sum 2").count(), 2);
+    let warned = run("srun python sum.py");
+    assert!(
+        warned.contains("warning: the tasks use Open MPI") && !warned.contains("failed"),
+        "{warned}"
+    );
+    let failed = run("srun --mpi=pmix python sum.py");
+    assert!(failed.starts_with("failed") && failed.contains("Start them with mpirun"), "{failed}");
+    assert_eq!(
+        run("srun --mpi=none python sum.py; srun --mpi=pmix echo plain"),
+        "sum 1\nsum 1\nplain\nplain"
+    );
+}
+
+#[test]
+#[ignore = "cargo xtask test slurm"]
+fn submitit_maps_a_function_over_jobs_on_two_nodes() {
+    let cluster = cluster(4 * NODE_CPUS);
+    let done =
+        cluster.login.shell("ann").spawn("python with_submitit_nodes.py").done_within(LONG * 2);
+    assert_eq!(done.out, "[[(1, 0), (1, 1)], [(2, 0), (2, 1)], [(3, 0), (3, 1)]]\n", "{done:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test slurm"]
+fn a_job_says_why_apptainer_fails_in_it() {
+    let prefix = env::var("HEADROOM_APPTAINER").expect("run by `cargo xtask test slurm`");
+    let installed = [(Path::new(&prefix), "/mnt/apptainer")];
+    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
+    cluster.join(0, "");
+    let line = "mkdir -p image/bin; cp /bin/true image/bin; export PATH=/mnt/apptainer/bin:$PATH
+        ! sbatch -QW -o out --wrap 'srun apptainer exec image true'; cat out";
+    let out = cluster.login.shell("ann").out(line);
+    assert!(
+        out.contains("cannot create user namespaces") && out.contains("--container-image"),
+        "{out}"
+    );
+}
+
+/// The recipe of docs/guides/slurm.md.
+#[test]
+#[ignore = "cargo xtask test slurm"]
+fn batchtools_survives_a_preemption_if_its_template_keeps_the_job_file() {
+    let prefix = env::var("HEADROOM_BATCHTOOLS").expect("run by `cargo xtask test slurm`");
+    let site = Site::start(&["lend_only = true\ncpus = 64.0\nreclaim = 'off'\n"]).expect("root");
+    site.out(&format!(
+        r#"sed 's/doJobCollection(\(.*\))/doJobCollection(readRDS(\1))/' {prefix}/lib/R/library/batchtools/templates/slurm-simple.tmpl > slurm.tmpl"#
+    ));
+    let client = site.spawn(&format!(
+        "PATH=$PATH:{prefix}/bin Rscript {:?}",
+        source("clients/with_batchtools.R")
+    ));
+    site.until("[ -e started ]");
+    site.cluster.expect_success(&["lending", "off"]);
+    site.until("squeue -h -o %t | grep -x PD && touch go");
+    site.cluster.expect_success(&["lending", "on"]);
+    let done = client.done_within(LONG);
+    assert!(done.out.contains("result 9, restarts 1"), "{done:?}");
+    site.out("grep 'starts again .* was preempted' registry/logs/*");
+}
+
+#[test]
+#[ignore = "cargo xtask test slurm"]
 fn a_time_limit_leaves_out_a_freeze() {
     let site = Site::start(&["cpus = 4.0\n"]).expect("root");
     // SIGSTOP holds the runner as the freezer does, on cgroup v1 and v2.
@@ -129,22 +203,52 @@ fn a_time_limit_leaves_out_a_freeze() {
     assert!(site.out("tail -1 out").parse::<u32>().expect("seconds") >= 79);
 }
 
-#[test]
-#[ignore = "cargo xtask test slurm"]
-fn debians_slurm_gives_the_recorded_answers() {
-    let (workspace, mut command) = (Workspace::new(), Command::new("bash"));
+/// The output of a line of bash beside Debian's Slurm. `settings`: the variables of `with_real_slurm.sh`.
+fn beside_real_slurm(settings: &[(&str, &str)], line: &str) -> String {
+    let workspace = Workspace::new();
     let work = workspace.path().join("work");
     fs::create_dir(&work).expect("a directory");
+    let mut command = Command::new("bash");
     command
         .arg(source("with_real_slurm.sh"))
         .arg(env::var("HEADROOM_REAL_SLURM").expect("its packages"))
         .arg(workspace.state());
-    command.arg("bash").arg(source("calls.sh")).current_dir(work);
-    let done = Started::new(command, workspace.path()).done_within(LONG * 2);
-    assert!(
-        done.out == fs::read_to_string(source("calls.txt")).expect("the record"),
-        "{}{}",
-        done.out,
-        done.err
-    );
+    command.args(["bash", "-c", line]).envs(settings.iter().copied()).current_dir(work);
+    let done = Started::new(command, workspace.path()).done_within(LONG * 4);
+    eprint!("{}", done.err);
+    done.out
+}
+
+#[test]
+#[ignore = "cargo xtask test slurm"]
+fn debians_slurm_gives_the_recorded_answers() {
+    let answers = beside_real_slurm(&[], &format!("bash {:?}", source("calls.sh")));
+    assert!(answers == fs::read_to_string(source("calls.txt")).expect("the record"), "{answers}");
+}
+
+/// `HEADROOM_REGENERATE=1` records them anew.
+#[test]
+#[ignore = "cargo xtask test slurm"]
+fn debians_slurm_gives_the_recorded_layouts() {
+    // One of the combinations of seed 3 crashes Slurm's controller.
+    const SEEDS: [u32; 6] = [1, 2, 4, 5, 6, 7];
+    let settings = [
+        ("NODES", "2"),
+        ("GPUS", "4"),
+        ("SLURM_SCHEDULER_PARAMETERS", "batch_sched_delay=0,sched_interval=1,sched_min_interval=0"),
+    ];
+    let script = source("layouts.sh");
+    let lines =
+        SEEDS.map(|seed| format!("bash {script:?} generate {seed} 100 | bash {script:?} run"));
+    let layouts = thread::scope(|scope| {
+        let runs = lines.each_ref().map(|line| scope.spawn(|| beside_real_slurm(&settings, line)));
+        runs.map(|run| run.join().expect("Slurm's layouts")).concat()
+    });
+    if env::var_os("HEADROOM_REGENERATE").is_some() {
+        fs::write(source("layouts.txt"), &layouts).expect("a file");
+    }
+    let record = fs::read_to_string(source("layouts.txt")).expect("the record");
+    let difference =
+        layouts.lines().zip(record.lines()).enumerate().find(|(_, (new, old))| new != old);
+    assert!(layouts == record, "the first difference: {difference:?}");
 }

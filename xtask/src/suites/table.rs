@@ -103,7 +103,7 @@ pub(crate) const SUITES: &[Suite] = &[
     suite("pytorch", "trains with `sbatch --nodes 2` and `torchrun`",
         python::run_pytorch, &[CONDA]),
     suite("slurm", "runs Slurm's clients, and compares answers with Debian's Slurm",
-        slurm::run, &[APT, MAVEN]),
+        slurm::run, &[APT, CONDA, MAVEN]),
     suite("slurm-short", "runs only Dask and submitit",
         slurm::run_short, &[]).in_release(Covered),
     suite("closed", "runs published frameworks beside a closed cluster",

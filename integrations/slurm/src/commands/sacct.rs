@@ -5,6 +5,7 @@ use crate::{
     cluster::{Cluster, login},
     error::{Error, invalid, print},
     job::{self, Filter, Row, State},
+    layout::shape::Size,
     request::CLUSTER_NAME,
     syntax::{
         columns::one_cell,
@@ -53,8 +54,13 @@ impl Line<'_> {
         if self.is_batch { 1 } else { self.row.job.summary.nodes().into() }
     }
 
+    fn size(&self) -> Size {
+        let summary = &self.row.job.summary;
+        if self.is_batch { summary.sizes().next().unwrap_or_default() } else { summary.total() }
+    }
+
     fn cpus(&self) -> u64 {
-        u64::from(self.row.job.summary.cpus) * self.nodes()
+        self.size().cpus.into()
     }
 
     fn memory(&self, mib: f64, usual: String) -> String {
@@ -64,7 +70,7 @@ impl Line<'_> {
     }
 
     fn requested_memory(&self) -> String {
-        let mib = self.row.job.summary.memory_mib.saturating_mul(self.nodes());
+        let mib = self.size().memory_mib;
         self.memory(mib as f64, values::memory(mib))
     }
 
@@ -90,11 +96,9 @@ impl Line<'_> {
     }
 
     fn resources(&self) -> String {
-        let summary = &self.row.job.summary;
-        let gpus = if summary.gpus > 0 {
-            format!("gres/gpu={},", u64::from(summary.gpus) * self.nodes())
-        } else {
-            String::new()
+        let gpus = match self.size().gpus {
+            0 => String::new(),
+            count => format!("gres/gpu={count},"),
         };
         format!("cpu={},{gpus}mem={},node={}", self.cpus(), self.requested_memory(), self.nodes())
     }

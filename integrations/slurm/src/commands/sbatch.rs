@@ -103,7 +103,7 @@ fn with_directives(typed: Options, text: &[u8]) -> Result<(Options, Vec<String>)
     let mut options = Options::parse(&TABLES, &words, Operands::Last)?;
     if let Some(word) = options.operands.first() {
         let is_part = word == "hetjob" || word == "packjob";
-        let hint = if is_part { "; all nodes of a job have the same size" } else { "" };
+        let hint = if is_part { "; Headroom has no heterogeneous jobs" } else { "" };
         return Err(Error::Usage(format!(
             "Invalid directive found in batch script: {}{hint}",
             word.display()

@@ -2,10 +2,14 @@
 
 use super::common;
 use crate::{
-    cluster::{Cluster, selector},
+    cluster::{Cluster, selector, task_id},
     error::{Error, invalid, note},
     job::{Filter, Job, Row, State},
-    node::{self, job_dir::Target},
+    node::{
+        self,
+        job_dir::{JobDir, Target},
+        step_list,
+    },
     syntax::{
         hostlist,
         job_id::JobId,
@@ -18,7 +22,7 @@ use nix::sys::signal::Signal;
 use std::{collections::BTreeSet, ffi::OsString};
 use tokio::sync::mpsc;
 
-const USAGE: &str = "scancel [OPTIONS] [JOB_ID[_INDEX]]...";
+const USAGE: &str = "scancel [OPTIONS] [JOB_ID[_INDEX][.STEP]]...";
 const OPTIONS: Table = "
     user,u= me name,jobname,n= partition,p= state,t= nodelist,w= signal,s= batch,b full,f clusters,cluster,M=
     quiet,Q verbose,v help,usage version,V";
@@ -29,8 +33,16 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         .get("signal")
         .map(|it| parse_signal(it).ok_or_else(|| invalid("signal", it)))
         .transpose()?;
+    let (steps, jobs): (Vec<_>, Vec<_>) =
+        options.operand_texts()?.into_iter().partition(|text| text.contains('.'));
+    for step in &steps {
+        signal_step(cluster, step, signal.unwrap_or(Signal::SIGKILL)).await?;
+    }
+    if !steps.is_empty() && jobs.is_empty() {
+        return Ok(0);
+    }
     let filter = Filter {
-        ids: cluster.resolve(JobId::parse_all(options.operand_texts()?)?).await?,
+        ids: cluster.resolve(JobId::parse_all(jobs)?).await?,
         users: common::users(&options),
         names: options.get("name").into_iter().collect(),
         partitions: options.list("partition"),
@@ -142,12 +154,33 @@ async fn send(
         _ => Target::Steps,
     };
     let argv = node::command(node::SIGNAL, [signal.to_string(), target.word().to_owned()]);
-    let tasks = match row.job.summary.nodes() {
-        1 => vec![row.index],
-        nodes => (0..nodes).rev().map(Some).collect(),
-    };
-    for index in tasks {
-        cluster.exec(&row.job.record, index, argv.clone(), mpsc::channel(1).1).await?;
+    let job = &row.job.record;
+    for rank in (0..row.job.summary.nodes()).rev() {
+        cluster.exec(job, task_id(job, row.index, rank), argv.clone(), mpsc::channel(1).1).await?;
     }
     Ok(())
+}
+
+/// `text`: as in `12.0`.
+async fn signal_step(cluster: &Cluster, text: &str, signal: Signal) -> Result<(), Error> {
+    let failed =
+        |error: Error| Error::Failed(format!("Kill job error on job step id {text}: {error}"));
+    let (id, step) = text.split_once('.').ok_or(Error::UnknownJob).map_err(failed)?;
+    let id = JobId::parse(id)?;
+    let arguments = [signal.to_string(), step.to_owned()];
+    // A job needs neither the allocator nor rights for itself.
+    if let Some(dir) = JobDir::of_job(id)? {
+        return step_list::signal_in(&dir, &arguments.map(Into::into)).map_err(failed);
+    }
+    let filter = Filter { ids: cluster.resolve(vec![id]).await?, ..Filter::default() };
+    let rows = filter.rows(cluster, filter.jobs(cluster.jobs_by_id(&filter.ids).await?)).await?;
+    let row = rows.iter().find(|row| row.state == State::Running && filter.ids.contains(&row.id()));
+    let row = row.ok_or(Error::UnknownJob).map_err(failed)?;
+    let job = &row.job.record;
+    let argv = node::command(node::SIGNAL_STEP, arguments);
+    cluster
+        .exec(job, task_id(job, row.index, 0), argv, mpsc::channel(1).1)
+        .await
+        .map(drop)
+        .map_err(failed)
 }

@@ -23,11 +23,12 @@ use crate::{
 use headroom_client::Client;
 use headroom_jobs::indices::MAX_TASKS;
 use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
-use std::{env, ffi::OsString, path::Path};
+use std::{env, ffi::OsString, fs, path::Path};
 use tonic::Code;
 
-const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show config | show node [LIST] | \
-    show partition [NAME] | update JobId=ID KEY=VALUE | requeue ID | hold ID | release ID | ping";
+const USAGE: &str = "scontrol show job [ID] | show hostnames [LIST] | show hostlist LIST | show config | \
+    show node [LIST] | show partition [NAME] | update JobId=ID KEY=VALUE | requeue ID | hold ID | release ID | \
+    ping";
 const OPTIONS: Table = "oneliner,o details,d all,a quiet,Q clusters,M= help,usage,h version,V";
 
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
@@ -45,6 +46,9 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
             show_jobs(cluster, ids(&words[1..])?, options.has("oneliner")).await?;
         }
         ["show", "hostname" | "hostnames"] => show_hostnames(words.get(2).copied())?,
+        ["show", kind @ ("hostlist" | "hostlistsorted")] => {
+            show_hostlist(&words[2..].join(","), kind == "hostlistsorted")?
+        }
         ["show", kind @ ("node" | "nodes" | "partition" | "partitions")] => {
             let show = if kind.starts_with("node") { nodes::nodes } else { nodes::partitions };
             let records = show(&cluster.nodes().await?, &hostlist::expand(&words[2..].join(","))?)?;
@@ -77,6 +81,29 @@ fn show_hostnames(list: Option<&str>) -> Result<(), Error> {
         [] => Err(Error::Failed("host list is empty".into())),
         names => print(&(names.join("\n") + "\n")),
     }
+}
+
+/// `list`: names, or the absolute path of a file with them.
+fn show_hostlist(list: &str, is_sorted: bool) -> Result<(), Error> {
+    let mut names = match list.starts_with('/') {
+        true => hostlist::expand(
+            &fs::read_to_string(list).map_err(Error::io(format!("cannot read {list}")))?,
+        )?,
+        false => hostlist::expand(list)?,
+    };
+    if names.is_empty() {
+        return Err(Error::Failed("host list is empty".into()));
+    }
+    if is_sorted {
+        names.sort_by_cached_key(|name| {
+            (
+                name.trim_end_matches(|it: char| it.is_ascii_digit()).to_owned(),
+                name.len(),
+                name.clone(),
+            )
+        });
+    }
+    print(&(hostlist::compress(&names) + "\n"))
 }
 
 fn show_config() -> Result<(), Error> {
@@ -150,11 +177,8 @@ fn lines(row: &Row) -> Vec<String> {
                 .to_string(),
         )
     };
-    let gpus = if summary.gpus > 0 {
-        format!(",gres/gpu={}", summary.total(summary.gpus))
-    } else {
-        String::new()
-    };
+    let total = summary.total();
+    let gpus = if total.gpus > 0 { format!(",gres/gpu={}", total.gpus) } else { String::new() };
     let mut lines = vec![
         format!(
             "JobId={} {}JobName={}",
@@ -191,14 +215,14 @@ fn lines(row: &Row) -> Vec<String> {
         format!(
             "NumNodes={} NumCPUs={} NumTasks={} CPUs/Task={}",
             summary.nodes(),
-            summary.total(summary.cpus),
+            total.cpus,
             spec.tasks,
             spec.cpus_per_task
         ),
         format!(
             "TRES=cpu={},mem={},node={}{gpus}",
-            summary.total(summary.cpus),
-            values::memory(summary.total(summary.memory_mib)),
+            total.cpus,
+            values::memory(total.memory_mib),
             summary.nodes()
         ),
         format!("Command={}", text(&spec.command)),

@@ -107,7 +107,7 @@ const fn field(
     Field { letter, name, header, value }
 }
 
-static FIELDS: [Field<Group>; 25] = [
+static FIELDS: [Field<Group>; 26] = [
     field('s', "size", "JOB_SIZE", |_| "1".into()),
     field('r', "root", "ROOT", |_| "no".into()),
     field('h', "oversubscribe", "OVERSUBSCRIBE", |_| "NO".into()),
@@ -129,6 +129,7 @@ static FIELDS: [Field<Group>; 25] = [
     field('D', "nodes", "NODES", |it| it.nodes.len().to_string()),
     field('N', "nodelist", "NODELIST", Group::hostnames),
     field('n', "nodehost", "HOSTNAMES", Group::hostnames),
+    field('o', "nodeaddr", "NODE_ADDR", Group::hostnames),
     field('t', "statecompact", "STATE", |it| it.state().0.into()),
     field('T', "statelong", "STATE", |it| it.state().1.into()),
     field('c', "cpus", "CPUS", |it| it.size().cpus.floor().to_string()),

@@ -1,5 +1,7 @@
 //! `squeue`: lists jobs that have not finished, or have just now.
 
+mod steps;
+
 use super::common;
 use crate::{
     cluster::Cluster,
@@ -22,7 +24,7 @@ use tokio::sync::OnceCell;
 const USAGE: &str = "squeue [OPTIONS]";
 const OPTIONS: Table = "
     jobs,j= user,users,u= me name,n= partition,partitions,p= states,t= nodelist,nodes,w= account,A= qos,q= clusters,M=
-    format,o= Format,O= long,l noheader,h array,r sort,S= all,a local start noconvert help,usage version,V";
+    format,o= Format,O= long,l noheader,h steps,s? array,r sort,S= all,a local start noconvert help,usage version,V";
 const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
 const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
 const START_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.19S %.6D %20Y %R";
@@ -62,7 +64,7 @@ static FIELDS: [Field<Row>; 31] = [
     field('N', "nodelist", "NODELIST", |row| row.nodes().into()),
     field('B', "batchhost", "EXEC_HOST", |row| or(row.node(), "n/a")),
     field('D', "numnodes", "NODES", |row| row.job.summary.nodes().to_string()),
-    field('C', "numcpus", "CPUS", |row| row.job.summary.total(row.job.summary.cpus).to_string()),
+    field('C', "numcpus", "CPUS", |row| row.job.summary.total().cpus.to_string()),
     field('m', "minmemory", "MIN_MEMORY", |row| values::memory(row.job.summary.memory_mib)),
     field('b', "tres-per-node", "TRES_PER_NODE", |row| match row.job.summary.gpus {
         0 => "N/A".into(),
@@ -102,7 +104,6 @@ static FIELDS: [Field<Row>; 31] = [
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
     let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
     common::no_operands(&options)?;
-    let format = format(&options)?;
     let mut filter = Filter {
         ids: cluster.resolve(JobId::parse_all(options.list("jobs"))?).await?,
         users: common::users(&options),
@@ -111,6 +112,10 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         states: State::parse_all(&options.list("states"))?,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
     };
+    if options.has("steps") {
+        return steps::run(&options, filter, cluster).await;
+    }
+    let format = format(&options)?;
     let all = !filter.states.is_empty();
     if !all && options.has("start") {
         filter.states = vec![State::Pending.long()];
@@ -208,7 +213,7 @@ impl Line {
     fn of(row: &Row, format: &Format<Row>, keys: &[SortKey]) -> Self {
         let value = |(field, _): &SortKey| match field.letter {
             'i' | 'A' | 'F' => (row.id().number, format!("{:010}", row.index.unwrap_or(u32::MAX))),
-            'C' => (row.job.summary.total(row.job.summary.cpus), String::new()),
+            'C' => (row.job.summary.total().cpus.into(), String::new()),
             'm' => (row.job.summary.memory_mib, String::new()),
             'Q' => (row.job.record.priority.abs_diff(i32::MIN).into(), String::new()),
             'M' => (row.elapsed_s(), String::new()),

@@ -2,8 +2,8 @@
 
 use super::{common, variables};
 use crate::{
-    cluster::{Cluster, first_rank, selector},
-    error::{Error, note},
+    cluster::{Cluster, first_rank, selector, task_id},
+    error::{Error, note, print},
     job::{Filter, Job, State},
     node::{self, job_dir::JobDir, step},
     request::{APPLIED, IGNORED, REFUSED, Request, refused},
@@ -34,8 +34,9 @@ use tokio::{
 const USAGE: &str = "srun [OPTIONS] PROGRAM [ARGUMENTS]";
 const OWN: Table = "
     label,l unbuffered,u kill-on-bad-exit,K? mpi= exact overlap whole cpu-bind,cpu_bind= jobid= preserve-env,E
-    external-launcher wait,W=";
-const OWN_REFUSED: Table = "pty multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? relative,r= het-group=";
+    external-launcher wait,W= relative,r=";
+const OWN_REFUSED: Table =
+    "pty multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
 const POLL_MS: u64 = 100;
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 64 << 10;
@@ -71,10 +72,18 @@ fn check(options: &Options) -> Result<(), Error> {
     {
         return Err(refused(name));
     }
-    if let Some(kind) = options.get("mpi").filter(|kind| !["none", "pmi2", "pmi"].contains(kind)) {
-        return Err(Error::Usage(format!(
-            "Invalid MPI type {kind:?}: there are pmi2 and none; start Open MPI with mpirun"
-        )));
+    match options.get("mpi") {
+        Some("list") => {
+            print("MPI plugin types are...\n\tnone\n\tpmi2\n")?;
+            return Err(Error::Exit(0));
+        }
+        // Many scripts name PMIx for programs that use no MPI. One that needs it fails with the cause.
+        Some(kind) if !["none", "pmi2", "pmi"].contains(&kind) && !kind.starts_with("pmix") => {
+            return Err(Error::Usage(format!(
+                "Invalid MPI type {kind:?}: there are pmi2 and none; start Open MPI with mpirun"
+            )));
+        }
+        _ => {}
     }
     if options.operands.iter().any(|word| word == ":") {
         return Err(Error::Usage(
@@ -260,7 +269,7 @@ async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
         let _ = sender.blocking_send(Input::Closed(true));
     });
     if let Err(error) =
-        cluster.exec(job, first_rank(job), node::command(node::STDIN, []), input).await
+        cluster.exec(job, task_id(job, None, 0), node::command(node::STDIN, []), input).await
     {
         // Usually the job has just finished, and this command leaves before the pause is over.
         sleep(QUIET_WAIT).await;

@@ -8,11 +8,20 @@ use std::{
 };
 
 const TAIL_BYTES: u64 = 16 << 10;
+/// As Apptainer, Singularity and Enroot print it, in lower case.
+const NO_USER_NAMESPACE: [&str; 2] = ["create user namespace", "unshare user namespace"];
+const CONTAINER_HINT: &str = "this node isolates lent tasks, so they cannot create user namespaces, which Apptainer and \
+    Enroot need; no administrator has to act: use `srun --container-image IMAGE`, or in Nextflow \
+    `clusterOptions '--container-image=IMAGE'`";
 
 /// `errors`: the job's error file, open for writing. `lacks_home`: the job has a stand-in for its submitter's home.
 pub(super) fn isolation_hint(errors: &File, lacks_home: bool) -> Option<String> {
+    let tail = tail(errors).unwrap_or_default();
     let visibility = Visibility::of_this_task()?;
-    let hint = tail(errors).and_then(|tail| visibility.hint(&tail, follow_links));
+    if NO_USER_NAMESPACE.iter().any(|words| tail.to_lowercase().contains(words)) {
+        return Some(CONTAINER_HINT.to_owned());
+    }
+    let hint = visibility.hint(&tail, follow_links);
     // A missing virtual environment shows only as a missing module.
     hint.or_else(|| {
         lacks_home.then(|| {

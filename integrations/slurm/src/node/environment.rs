@@ -93,6 +93,10 @@ pub(super) fn localize(environment: &mut Environment, allocation: &Allocation, d
     environment.extend(
         ["SLURMD_NODENAME", "HOSTNAME"].map(|name| (name.into(), allocation.node.clone().into())),
     );
+    let size = allocation.spec.summary.sizes().nth(allocation.position).unwrap_or_default();
+    for (name, count) in [("SLURM_CPUS_ON_NODE", size.cpus), ("SLURM_GPUS_ON_NODE", size.gpus)] {
+        environment.entry(name.into()).and_modify(|value| *value = count.to_string().into());
+    }
 }
 
 /// Adds the variables of this start.

@@ -52,7 +52,10 @@ pub(super) async fn assemble(job: &mut Allocation) -> Result<Option<(Role, Accep
     if job.spec.summary.nodes() == 1 {
         return Ok(Some((Role::First(OtherNodes::new(Vec::new())), mpsc::channel(1).1)));
     }
-    job.position = job.index.take().unwrap_or_default() as usize;
+    job.position = match job.spec.is_gang_array {
+        true => env::var("RANK").ok().and_then(|rank| rank.parse().ok()).unwrap_or_default(),
+        false => job.index.take().unwrap_or_default() as usize,
+    };
     job.addresses =
         env::var("HEADROOM_GANG_HOSTS").unwrap_or_default().split(',').map(str::to_owned).collect();
     let mut accepted = match connection::listen(job).await {

@@ -3,6 +3,10 @@
 use crate::{
     COMMANDS,
     error::Error,
+    layout::{
+        shape::Size,
+        step::{Share, StepLayout},
+    },
     spec::JobSpec,
     syntax::{file_pattern::Names, job_id::JobId, values::parse_signal},
 };
@@ -21,6 +25,7 @@ use std::{
     ffi::OsString,
     fs::{self, File, OpenOptions},
     io::{self, Write as _},
+    ops::Range,
     os::unix::fs::{DirBuilderExt as _, symlink},
     path::PathBuf,
     thread::sleep,
@@ -42,7 +47,7 @@ pub(crate) struct Allocation {
     /// The names of all its nodes, and the position of this one among them. A runner of an earlier release writes
     /// neither.
     #[serde(default)]
-    pub(super) nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
     #[serde(default)]
     pub(super) position: usize,
     /// Where the runners of these nodes listen. Empty: it has one node.
@@ -111,6 +116,13 @@ impl JobDir {
     /// `None`: this process is in no job.
     pub(crate) fn of_this_job() -> Option<Self> {
         env::var_os(VARIABLE).map(PathBuf::from).filter(|dir| dir.is_dir()).map(Self)
+    }
+
+    /// `None`: this process is not in the job with this ID.
+    pub(crate) fn of_job(id: JobId) -> Result<Option<Self>, Error> {
+        let Some(dir) = Self::of_this_job() else { return Ok(None) };
+        let own = dir.allocation()?;
+        Ok((id == own.id() || id.number == own.raw_id()).then_some(dir))
     }
 
     /// Also makes Slurm's commands, which the node may lack. Returns their directory.
@@ -193,32 +205,44 @@ impl JobDir {
         file.write_all(b".").map(|()| step)
     }
 
-    /// Waits until `count` of these nodes have `cpus` and `gpus` free of other steps. The first `required` of them must
-    /// be among those. Both amounts are the number wanted, and that of the job.
+    /// Waits until `lay_out` finds a layout on what other steps leave of the job's `sizes`, and takes that.
     pub(super) fn take(
         &self,
-        (nodes, required, count): (&[usize], usize, usize),
-        cpus: (u32, u32),
-        gpus: (u32, u32),
-    ) -> io::Result<Vec<Taken>> {
+        sizes: &[Size],
+        needs_gpus: bool,
+        lay_out: impl Fn(&[Size]) -> Option<StepLayout>,
+    ) -> io::Result<(StepLayout, Vec<Taken>)> {
         // Only one step of each kind polls; the others sleep here.
-        let _turn = self.open_locked(if gpus.0 > 0 { "gpu-queue" } else { "cpu-queue" })?;
+        let _turn = self.open_locked(if needs_gpus { "gpu-queue" } else { "cpu-queue" })?;
+        let open = |node: usize| File::create(self.0.join(format!("slots-{node}")));
         loop {
-            let mut taken = Vec::new();
-            for (at, &node) in nodes.iter().enumerate() {
-                let locks = File::create(self.0.join(format!("slots-{node}")))?;
-                match lock_slots(&locks, cpus.1, gpus)
-                    .filter(|_| lock_slots(&locks, 0, cpus).is_some())
-                {
-                    Some(gpus) => taken.push(Taken { node, gpus, _locks: Some(locks) }),
-                    None if at < required => break,
-                    None => {}
+            let free = |(node, size): (usize, &Size)| {
+                let file = open(node)?;
+                let count =
+                    |slots: Range<u32>| slots.filter(|slot| is_free(&file, *slot)).count() as u32;
+                Ok(Size {
+                    cpus: count(0..size.cpus),
+                    gpus: count(size.cpus..size.cpus + size.gpus),
+                    ..*size
+                })
+            };
+            let free: Vec<_> = sizes.iter().enumerate().map(free).collect::<io::Result<_>>()?;
+            if let Some(layout) = lay_out(&free) {
+                let mut taken = Vec::new();
+                for Share { node, held, .. } in &layout.shares {
+                    let size = sizes[*node];
+                    let file = open(*node)?;
+                    if lock_slots(&file, 0, (held.cpus, size.cpus)).is_some()
+                        && let Some(gpus) = lock_slots(&file, size.cpus, (held.gpus, size.gpus))
+                    {
+                        taken.push(Taken { gpus, _locks: file });
+                    }
                 }
-                if taken.len() == count {
-                    return Ok(taken);
+                // A step of the other kind may have come between.
+                if taken.len() == layout.shares.len() {
+                    return Ok((layout, taken));
                 }
             }
-            drop(taken);
             sleep(PAUSE);
         }
     }
@@ -233,33 +257,44 @@ impl JobDir {
 
 /// What a step holds of one node, until this is dropped.
 pub(super) struct Taken {
-    pub(super) node: usize,
     /// Their positions among the job's on that node.
     pub(super) gpus: Vec<u32>,
-    pub(super) _locks: Option<File>,
+    _locks: File,
 }
 
-/// Each CPU and GPU is a byte of its node's file, from `first` on. So a step needs one descriptor for each node.
+/// Each CPU and GPU is a byte of its node's file. So a step needs one descriptor for each node.
+fn slot_lock(slot: u32) -> libc::flock {
+    libc::flock {
+        l_type: libc::F_WRLCK as _,
+        l_whence: libc::SEEK_SET as _,
+        l_start: slot.into(),
+        l_len: 1,
+        l_pid: 0,
+    }
+}
+
+fn is_free(file: &File, slot: u32) -> bool {
+    let mut lock = slot_lock(slot);
+    fcntl(file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok() && i32::from(lock.l_type) == libc::F_UNLCK
+}
+
+/// Locks `wanted` of the `total` slots from `first` on.
 fn lock_slots(file: &File, first: u32, (wanted, total): (u32, u32)) -> Option<Vec<u32>> {
-    let is_locked = |position: &u32| {
-        let (l_type, l_whence) = (libc::F_WRLCK as _, libc::SEEK_SET as _);
-        let byte = libc::flock {
-            l_type,
-            l_whence,
-            l_start: (first + position).into(),
-            l_len: 1,
-            l_pid: 0,
-        };
-        fcntl(file, FcntlArg::F_OFD_SETLK(&byte)).is_ok()
-    };
+    let is_locked =
+        |position: &u32| fcntl(file, FcntlArg::F_OFD_SETLK(&slot_lock(first + position))).is_ok();
     Some(Vec::from_iter((0..total).filter(is_locked).take(wanted as usize)))
         .filter(|it| it.len() == wanted as usize)
 }
 
-fn leaders(path: PathBuf) -> Vec<Pid> {
+/// The text of a file whose writer still has it locked. Otherwise it is empty.
+pub(super) fn read_if_locked(path: PathBuf) -> String {
     let file = File::open(path).ok().filter(|file| file.try_lock_shared().is_err());
-    let text = file.and_then(|file| io::read_to_string(file).ok()).unwrap_or_default();
-    text.lines()
+    file.and_then(|file| io::read_to_string(file).ok()).unwrap_or_default()
+}
+
+fn leaders(path: PathBuf) -> Vec<Pid> {
+    read_if_locked(path)
+        .lines()
         .filter_map(|line| line.parse().ok().filter(|pid| *pid > 1))
         .map(Pid::from_raw)
         .collect()

@@ -18,6 +18,7 @@ use crate::{
     syntax::time,
 };
 use headroom_client::exit_code;
+use headroom_jobs::attempt::RESTART_REASON_VARIABLE;
 use headroom_proto::jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE};
 use headroom_server::isolation_hint::{Visibility, follow_links};
 use nix::{
@@ -129,6 +130,12 @@ pub(crate) async fn run() -> Result<u8, Error> {
             (allocation.id(), &allocation.node, time::point(Some(time::now_ms()), ""));
         write_error(&format!("headroom: *** JOB {id} ON {node} {event} AT {now} ***"));
     };
+    if let Ok(reason) = env::var(RESTART_REASON_VARIABLE) {
+        let id = allocation.id();
+        write_error(&format!(
+            "headroom: job {id} starts again from its beginning, because {reason}"
+        ));
+    }
     let mut limit = TimeLimit::new(spec.summary.time_limit_min, spec.warning);
     let status = match supervise(command, (&dir, &mut others), &mut limit, &mut report).await {
         Ok(status) => status,

@@ -2,6 +2,7 @@
 //! step's nodes run an `srun` with its part.
 
 mod layout;
+mod open_mpi;
 mod remote;
 mod streams;
 
@@ -10,6 +11,7 @@ use super::{
     exec,
     files::Outputs,
     job_dir::{Allocation, JobDir},
+    step_list::{self, FORWARDED, KILL_TASKS, RunningStep},
     time_limit::{Event, TimeLimit},
 };
 use crate::{
@@ -17,7 +19,7 @@ use crate::{
     error::{Error, invalid, note},
     limits::Limits,
     request::Request,
-    syntax::{file_pattern::Names, hostlist, options::Options},
+    syntax::{file_pattern::Names, hostlist, options::Options, time},
 };
 use headroom_client::exit_code;
 use headroom_mpi::pmi::{self, PmiServer};
@@ -26,6 +28,7 @@ use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
 };
+use open_mpi::Singletons;
 use std::{
     collections::BTreeMap,
     env,
@@ -33,6 +36,7 @@ use std::{
     io,
     net::{IpAddr, Ipv4Addr},
     os::{fd::AsFd as _, unix::process::ExitStatusExt as _},
+    path::Path,
     process::{self, ExitStatus},
     sync::Arc,
     time::Duration,
@@ -44,11 +48,6 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-
-/// At this signal, `srun` kills its tasks.
-pub(super) const KILL_TASKS: Signal = Signal::SIGALRM;
-const FORWARDED: [Signal; 6] =
-    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2, KILL_TASKS];
 
 struct Step<'a> {
     job: &'a Allocation,
@@ -69,8 +68,9 @@ pub(crate) async fn run(
         let part = serde_json::from_str(&part).map_err(|error| {
             Error::Failed(format!("the step's description is damaged: {error}"))
         })?;
+        let signals = listen().map_err(Error::io("cannot handle signals"))?;
         return Step { job, options, part, appends }
-            .run_here(dir, None, TimeLimit::default())
+            .run_here(dir, None, signals, TimeLimit::default())
             .await;
     }
     let (layout, _taken) = Layout::take(dir, job, options, &mut request)?;
@@ -95,17 +95,27 @@ pub(crate) async fn run(
     };
     let server = server.transpose().map_err(Error::io("cannot serve PMI"))?;
     let part = |position: usize| {
-        let ranks = &layout.shares[position].ranks;
-        let pmi = server
-            .as_ref()
-            .map(|it| (it.port(), it.ids()[ranks.start as usize..ranks.end as usize].to_vec()));
+        let ranks = layout.ranks(position);
+        let ids =
+            |server: &PmiServer| ranks.iter().map(|rank| server.ids()[*rank as usize]).collect();
+        let pmi = server.as_ref().map(|server| (server.port(), ids(server)));
         Part { layout: layout.clone(), position, launcher: launcher.clone(), pmi }
     };
     let step = Step { job, options, part: part(0), appends };
-    if layout.shares.iter().all(|share| share.node == job.position) {
-        return step.run_here(dir, server, limit).await;
-    }
     let signals = listen().map_err(Error::io("cannot handle signals"))?;
+    let program = Path::new(&options.operands[0]).file_name().unwrap_or_default();
+    let running = RunningStep {
+        number: layout.number,
+        name: request.name.unwrap_or_else(|| program.display().to_string()),
+        nodes: layout.shares.iter().map(|share| job.nodes[share.node].clone()).collect(),
+        tasks: layout.tasks,
+        started_ms: time::now_ms(),
+        pid: process::id(),
+    };
+    let _listed = step_list::add(dir, &running).map_err(Error::io("cannot create the step"))?;
+    if layout.shares.iter().all(|share| share.node == job.position) {
+        return step.run_here(dir, server, signals, limit).await;
+    }
     let mut tasks = step.start_parts((0..layout.shares.len()).map(part), arguments).await?;
     step.wait(&mut tasks, server, signals, limit).await
 }
@@ -115,9 +125,10 @@ impl Step<'_> {
         &self.part.layout.shares[self.part.position]
     }
 
-    fn environment(&self, rank: u32) -> Environment {
+    /// `ranks`: those on this node.
+    fn environment(&self, ranks: &[u32], local_rank: usize) -> Environment {
         let (Part { layout, position, launcher, pmi }, share) = (&self.part, self.share());
-        let local_rank = (rank - share.ranks.start) as usize;
+        let rank = ranks[local_rank];
         let mut own: Environment = env::vars_os().collect();
         own.retain(|name, _| {
             !name.as_encoded_bytes().starts_with(b"PMI_") && name != PART_VARIABLE
@@ -128,8 +139,7 @@ impl Step<'_> {
             environment.extend(names.iter().map(|name| (name.into(), value.to_string().into())));
         };
         let nodes: Vec<_> = layout.shares.iter().map(|it| &*self.job.nodes[it.node]).collect();
-        let counts =
-            hostlist::counts(&Vec::from_iter(layout.shares.iter().map(|it| it.ranks.len() as u32)));
+        let counts = hostlist::counts(&layout.counts());
         set(&["SLURM_PROCID"], &rank);
         set(&["SLURM_LOCALID"], &local_rank);
         set(&["SLURM_NODEID"], position);
@@ -138,10 +148,7 @@ impl Step<'_> {
         set(&["SLURM_STEP_NUM_NODES"], &nodes.len());
         set(&["SLURM_STEP_NUM_TASKS"], &layout.tasks);
         set(&["SLURM_STEP_TASKS_PER_NODE"], &counts);
-        set(
-            &["SLURM_GTIDS"],
-            &share.ranks.clone().map(|it| it.to_string()).collect::<Vec<_>>().join(","),
-        );
+        set(&["SLURM_GTIDS"], &ranks.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
         set(&["SLURM_LAUNCH_NODE_IPADDR"], launcher);
         if !self.options.has("preserve-env") {
             set(&["SLURM_NTASKS", "SLURM_NPROCS"], &layout.tasks);
@@ -157,8 +164,12 @@ impl Step<'_> {
                 .zip(all.split(','))
                 .filter(|(position, _)| share.gpus.contains(position))
                 .map(|(_, gpu)| gpu);
-            let each = layout.gpus_per_task.map_or(of_step.clone().count(), |each| each as usize);
-            let own = of_step.cycle().skip(local_rank * each).take(each);
+            let (first, count) = match (layout.gpus_per_task, layout.tasks_per_gpu) {
+                (Some(each), _) => (local_rank * each as usize, each as usize),
+                (None, Some(sharing)) => (local_rank / sharing as usize, 1),
+                (None, None) => (0, of_step.clone().count()),
+            };
+            let own = of_step.cycle().skip(first).take(count);
             set(&["CUDA_VISIBLE_DEVICES"], &own.collect::<Vec<_>>().join(","));
         }
         if let Some((port, ids)) = pmi {
@@ -195,13 +206,14 @@ impl Step<'_> {
         ]));
         let (mut tasks, mut readers) = (Tasks::default(), Vec::new());
         for part in parts {
-            let share = &part.layout.shares[part.position];
-            let (node, rank) = (self.job.nodes[share.node].clone(), share.ranks.start);
+            let node = self.job.nodes[part.layout.shares[part.position].node].clone();
+            let ranks = part.layout.ranks(part.position);
+            let rank = ranks[0];
             let connection = remote::start(self.job, &part, arguments, &directory).await;
             let connection =
                 connection.map_err(Error::io(format!("cannot reach the node {node}")))?;
             let (reader, input) = mpsc::channel(1);
-            readers.extend(streams::reads_input(self.options, &share.ranks).then_some(reader));
+            readers.extend(streams::reads_input(self.options, &ranks).then_some(reader));
             tasks.parts.insert(rank, connection.outgoing.clone());
             let relay = remote::relay(node, connection, input, Arc::clone(&outputs));
             tasks.running.spawn(async move { (rank, Ok(Exit::Part(relay.await))) });
@@ -214,10 +226,10 @@ impl Step<'_> {
         &self,
         dir: &JobDir,
         server: Option<PmiServer>,
+        signals: mpsc::Receiver<Signal>,
         limit: TimeLimit,
     ) -> Result<u8, Error> {
         self.change_directory()?;
-        let signals = listen().map_err(Error::io("cannot handle signals"))?;
         let layout = &self.part.layout;
         let mut streams = Streams::new(
             self.options,
@@ -227,11 +239,16 @@ impl Step<'_> {
         );
         let mut tasks = Tasks::default();
         let failure = format!("srun: error: cannot execute {}", self.options.operands[0].display());
-        for rank in self.share().ranks.clone() {
+        let ranks = layout.ranks(self.part.position);
+        tasks.singletons = Singletons::watch(dir, self.options, layout.tasks);
+        for (local_rank, &rank) in ranks.iter().enumerate() {
             let mut command =
                 exec::command(&self.options.operands[0], &Limits::default(), &failure);
             command.args(&self.options.operands[1..]).process_group(0).kill_on_drop(true);
-            let environment = self.environment(rank);
+            let mut environment = self.environment(&ranks, local_rank);
+            if let Some(singletons) = tasks.singletons.as_ref().filter(|_| rank == 0) {
+                singletons.prepare(&mut environment);
+            }
             // The program is found as the caller would find it, also with `--export=NONE`.
             command
                 .env_clear()
@@ -303,6 +320,13 @@ impl Step<'_> {
                 },
                 () = sleep(limit.tick()) => {}
             }
+            if let Some(singletons) = tasks.singletons.take_if(|it| it.has_found_one()) {
+                note(&singletons.message());
+                if singletons.is_fatal {
+                    highest = highest.max(1);
+                    must_abort = true;
+                }
+            }
             let before = std::mem::replace(&mut last, Instant::now());
             is_aborted |= must_abort;
             match limit.advance(last - before) {
@@ -358,6 +382,7 @@ struct Tasks {
     /// To the nodes that run tasks for this `srun`, by their first rank.
     parts: BTreeMap<u32, mpsc::Sender<Message>>,
     running: JoinSet<(u32, io::Result<Exit>)>,
+    singletons: Option<Singletons>,
 }
 
 impl Tasks {

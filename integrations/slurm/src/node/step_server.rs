@@ -5,7 +5,7 @@ use super::{
     environment::{localize, replace_unusable_paths},
     exec,
     job_dir::{self, Allocation, JobDir},
-    step::KILL_TASKS,
+    step_list::KILL_TASKS,
 };
 use crate::{environment::Environment, spec::Bytes};
 use headroom_client::exit_code;

@@ -46,9 +46,31 @@ fn expand_one(mut pattern: &str, most: usize) -> Option<Vec<String>> {
     (names.len() <= most).then(|| names.into_iter().map(|name| name + pattern).collect())
 }
 
-/// How many tasks each node gets: the first ones get one more than the others.
-pub(crate) fn distribute(tasks: u32, nodes: u32) -> Vec<u32> {
-    (0..nodes).map(|node| tasks / nodes + u32::from(node < tasks % nodes)).collect()
+/// The reverse of [`expand`]. The names keep their order.
+pub(crate) fn compress(names: &[String]) -> String {
+    fn split(name: &str) -> (&str, &str) {
+        name.split_at(name.trim_end_matches(|it: char| it.is_ascii_digit()).len())
+    }
+    let follows = |one: &&str, next: &&str| {
+        let successor = one.parse::<u64>().ok().and_then(|number| number.checked_add(1));
+        successor.is_some_and(|number| format!("{number:0width$}", width = one.len()) == **next)
+    };
+    let is_alike = |one: &String, next: &String| {
+        let [one, next] = [one, next].map(|name| split(name));
+        one.0 == next.0 && one.1.parse::<u64>().is_ok() && next.1.parse::<u64>().is_ok()
+    };
+    let groups = names.chunk_by(is_alike).map(|group| {
+        let numbers: Vec<_> = group.iter().map(|name| split(name).1).collect();
+        let runs = numbers.chunk_by(follows).map(|run| match run {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => run[0].to_owned(),
+        });
+        match group {
+            [only] => only.clone(),
+            _ => format!("{}[{}]", split(&group[0]).0, runs.collect::<Vec<_>>().join(",")),
+        }
+    });
+    groups.collect::<Vec<_>>().join(",")
 }
 
 /// A count for each node, as in `2(x3),1`.
@@ -82,6 +104,11 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_compressed_list_has_the_same_names(names in proptest::collection::vec("[ab][019]{0,2}", 0..9)) {
+            prop_assert_eq!(expand(&compress(&names)).ok(), Some(names));
+        }
+
         #[test]
         fn ranges_expand_to_their_numbers(numbers in proptest::collection::btree_set(0_u32..200, 1..99)) {
             let numbers: Vec<_> = numbers.into_iter().collect();

@@ -1,6 +1,6 @@
 //! `sbatch --nodes`, and lent GPUs.
 
-use headroom_tests::{LONG, ReferenceCluster, Shell};
+use headroom_tests::{LONG, NodeSize, ReferenceCluster, Shell};
 use std::{env, path::Path};
 
 /// Runs a script on both nodes, and prints its output with FIRST and SECOND for their names.
@@ -35,6 +35,121 @@ fn steps_run_on_all_nodes_or_on_those_that_they_name() {
     assert_eq!(ann.out("sacct -XnP -o nnodes,state,exitcode"), "2|COMPLETED|0:0\n2|FAILED|7:0");
     assert_eq!(ann.out("srun -N2 hostname | sort"), "node1\nnode2");
     ann.fails("sbatch -N3 --wrap true", "needs 3 nodes");
+}
+
+/// Nodes that claim so many CPUs lend most of them, whatever else runs on this machine.
+fn two_nodes(cpus: u32) -> Option<ReferenceCluster> {
+    let cluster = ReferenceCluster::with_nodes(&[NodeSize { cpus, memory_gib: 64 }; 2], "")?;
+    cluster.login.shell("ann").until("sbatch --test-only -N1-2 --wrap true 2>&1 | grep '2 nodes'");
+    Some(cluster)
+}
+
+#[test]
+fn a_job_takes_as_many_nodes_as_its_tasks_need() {
+    let Some(cluster) = two_nodes(10) else { return };
+    let ann = cluster.login.shell("ann");
+    let script =
+        "srun printenv SLURMD_NODENAME | sort | uniq -c | awk '{ sum += $1 } END { print sum, NR }'
+        squeue -h -j $SLURM_JOB_ID -o '%D %C'";
+    ann.write_file("job.sh", &format!("#!/bin/bash\n{script}\n"));
+    for (options, expected) in [("-n12", "12 2"), ("-n2 -c6", "2 2"), ("-N1-2 -n12", "12 2")] {
+        let out = ann.out(&format!("sbatch -W -o out {options} job.sh >&2; cat out"));
+        assert_eq!(out, format!("{expected}\n2 12"), "{options}");
+    }
+    ann.fails("sbatch -N1 -n12 job.sh", "--nodes keeps its tasks on one node");
+    ann.fails("sbatch -n19 job.sh", "--ntasks=19 does not fit on the 2 nodes");
+}
+
+#[test]
+fn exclusive_jobs_get_what_their_nodes_lend_and_take_turns() {
+    let Some(cluster) = two_nodes(20) else { return };
+    let ann = cluster.login.shell("ann");
+    let script =
+        "mkdir alone && touch started-$SLURM_JOB_ID || exit; until [ -e go ]; do sleep 0.1; done
+        srun -n8 true && srun -N2 -n2 -c4 true && rmdir alone && echo $SLURM_CPUS_ON_NODE";
+    ann.write_file("job.sh", &format!("#!/bin/bash\n{script}\n"));
+    let notice = ann.out("sbatch -N2 --exclusive -o out-1 job.sh 2>&1");
+    ann.out("sbatch -N2 --exclusive -o out-2 job.sh");
+    ann.until("ls started-* && squeue -h -o %t | sort | xargs | grep -x 'PD R'");
+    ann.out("touch go; headroom wait 1; headroom wait 2");
+    let cpus: u32 = ann.out("cat out-1").parse().expect("a number");
+    assert!(cpus >= 10 && notice.contains(&format!(": {cpus} CPUs")), "{cpus}: {notice}");
+}
+
+#[test]
+fn each_task_of_an_array_has_several_nodes_and_a_fate_of_its_own() {
+    let Some(mut cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    let rank = r#"index=$SLURM_ARRAY_TASK_ID; trap "touch warned-$index-$SLURM_PROCID" USR1
+        hostname > ready-$index-${SLURM_RESTART_COUNT:-0}-$SLURM_PROCID
+        until [ -e go-$index ]; do sleep 0.1; done; [ $index != 4 ]"#;
+    ann.write_file("rank.sh", &format!("{rank}\n"));
+    let id = ann.out("sbatch --parsable -N2 -a 1-5%2 --wrap 'srun bash rank.sh'");
+    let after = ann.out(&format!(
+        "sbatch --parsable -a 1-2 -d aftercorr:{id} --wrap 'touch after-$SLURM_ARRAY_TASK_ID'"
+    ));
+    let is_ready = |index: u32, start: u32| {
+        format!("cat ready-{index}-{start}-* | sort | xargs | grep -x 'node1 node2'")
+    };
+    ann.until(&format!("{} && {}", is_ready(1, 0), is_ready(2, 0)));
+    assert_eq!(
+        ann.out(&format!("scancel {id}_5; squeue -h -j {id} -o '%K %t %D %r' | sort")),
+        "1 R 2 None\n2 R 2 None\n3-4%2 PD 2 JobArrayTaskLimit"
+    );
+    ann.out(&format!("scontrol requeue {id}_2"));
+    ann.until(&is_ready(2, 1));
+    cluster.start_allocator();
+    cluster.join_both("");
+    let ann = cluster.login.shell("ann");
+    ann.until(&format!("scancel -s USR1 {id}_1"));
+    ann.until("ls warned-1-0 warned-1-1");
+    assert_eq!(
+        ann.out(&format!("echo ready-1-* warned-*; scancel {id}_2")),
+        "ready-1-0-0 ready-1-0-1 warned-1-0 warned-1-1"
+    );
+    ann.until(&is_ready(3, 0));
+    // So that the next task does not keep a place while this one waits for its restart.
+    let second = ann.out("touch go-4; cat ready-3-0-1");
+    cluster.operator().out(&format!("headroom lending off --node {second}"));
+    ann.until("[ -z \"$(squeue -h -t R,CG)\" ]");
+    cluster.operator().out(&format!("headroom lending on --node {second}"));
+    ann.until(&is_ready(3, 1));
+    ann.out(&format!(
+        "grep 'starts again .* preempted on {second}' slurm-{id}_3.out; touch go-1 go-3"
+    ));
+    ann.until(&format!("[ -z \"$(squeue -h -j {id})\" -a -e after-1 ]"));
+    assert_eq!(
+        ann.out(&format!(
+            "sacct -XnP -j {id} -o state,nnodes | xargs; echo after-*; scancel {after}"
+        )),
+        "COMPLETED|2 CANCELLED|2 COMPLETED|2 FAILED|2 CANCELLED|2\nafter-1"
+    );
+}
+
+#[test]
+fn a_script_can_copy_files_to_its_nodes_and_list_and_cancel_its_steps() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    let script = "srun -r1 -n1 hostname; srun -m cyclic -l hostname | sort | xargs; srun -w $(tail -1 names) -n4 true
+        seq 50000 > data; chmod 750 data; sbcast data /tmp/; srun -n2 sh -c 'cmp data /tmp/data && stat -c %a /tmp/data'
+        sbcast data /tmp/data 2>&1 | grep -c 'force replaces'; sbcast -f data /tmp/data
+        scontrol show hostlist n1,n2,n3,m; sinfo -h -N -O NodeAddr | sort -u | wc -l; srun --mpi=list | grep -c pmi2";
+    assert_eq!(
+        ann.out(&job("--ntasks-per-node 2", script)),
+        "SECOND\n0: FIRST 1: SECOND 2: FIRST 3: SECOND\n750\n750\n2\nn[1-3],m\n2\n1"
+    );
+    let script = "srun sleep 600 & until squeue -s | grep -q sleep; do sleep 0.1; done
+        scancel $SLURM_JOB_ID.0; wait $!; echo $?; srun -J second sleep 600; echo $?";
+    let id = ann.out(&format!("sbatch --parsable -N2 -o out -e err --wrap '{script}'"));
+    ann.until(&format!(
+        "squeue -s -h -o '%i %j %A' | xargs | grep -x '{id}.1 second 2 {id}.batch batch 1'"
+    ));
+    ann.fails(&format!("scancel {id}.0"), "Invalid job id");
+    cluster.login.shell("bob").fails(&format!("scancel {id}.1"), "Kill job error");
+    assert_eq!(
+        ann.out(&format!("scancel -s TERM {id}.1; headroom wait {id} >&2; cat out")),
+        "137\n143"
+    );
 }
 
 #[test]

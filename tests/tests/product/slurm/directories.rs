@@ -37,7 +37,7 @@ fn a_node_that_joins_or_returns_takes_queued_jobs_if_it_has_their_directory() {
     let submit = |options: &str| {
         site.out(&format!("{sbatch} {options} -o %j --wrap 'printenv SLURMD_NODENAME'"))
     };
-    let (returned, joined) = (submit("-w node1,node2"), submit("-x node2"));
+    let (returned, joined) = (submit("-N1 -w node1,node2"), submit("-x node2"));
     site.agents[1].0.signal(Signal::SIGCONT);
     site.cluster.expect_success(&["lending", "off", "--node", "node1"]);
     site.cluster.kill_allocator();

@@ -137,7 +137,7 @@ echo "start ${SLURM_RESTART_COUNT-first} of $SLURM_ARRAY_TASK_ID"
 [ "$SLURM_RESTART_COUNT" = 2 ] || { sleep 600 & wait; }
 END"#,
     );
-    assert_eq!(site.out("grep start out"), "start first of 4\nstart 1 of 4\nstart 2 of 4");
+    assert_eq!(site.out("grep ^start out"), "start first of 4\nstart 1 of 4\nstart 2 of 4");
     site.out("scontrol requeue 1_4");
     site.until("grep 'start 3' out");
 }

@@ -27,7 +27,8 @@ fn a_preempted_job_is_pending_under_its_id_or_fails_after_sigterm() {
     site.cluster.expect_success(&["lending", "on"]);
     site.until_result(&again, "COMPLETED|0:0");
     assert_eq!(site.out(&format!("sacct -DXnP -o state -j {again}")), "REQUEUED\nCOMPLETED");
-    assert_eq!(site.out("cat again; grep -c start once"), "start 1\n1");
+    assert_eq!(site.out("tail -n +2 again; grep -c start once"), "start 1\n1");
+    site.out(&format!("head -1 again | grep 'job {again} starts again .* was preempted on node1'"));
 }
 
 #[test]

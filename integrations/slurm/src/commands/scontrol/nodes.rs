@@ -3,6 +3,7 @@
 use crate::{
     commands::sinfo::Group,
     error::{Error, print},
+    layout::job::MAX_NODES,
     spec::partition,
 };
 use headroom_proto::v1::ListJobNodesResponse;
@@ -22,7 +23,7 @@ pub(super) fn nodes(
             format!("AvailableFeatures={features}"),
             format!("ActiveFeatures={features}"),
             format!("Gres={gres}"),
-            format!("NodeHostName={name}"),
+            format!("NodeAddr={name} NodeHostName={name}"),
             format!("RealMemory={memory}"),
             format!("State={}", state.to_uppercase()),
             format!("Partitions={}lent", if node.lends_only { "" } else { "guaranteed," }),
@@ -46,7 +47,7 @@ pub(super) fn partitions(
             format!("PartitionName={name}"),
             "AllowGroups=ALL AllowAccounts=ALL AllowQos=ALL".to_owned(),
             format!("Default={}", if group.is_default { "YES" } else { "NO" }),
-            "DefaultTime=NONE MaxNodes=1 MaxTime=UNLIMITED".to_owned(),
+            format!("DefaultTime=NONE MaxNodes={MAX_NODES} MaxTime=UNLIMITED"),
             format!("Nodes={}", group.field('N')),
             format!("PreemptMode={}", if group.is_lent { "REQUEUE" } else { "OFF" }),
             format!("State=UP TotalCPUs={cpus} TotalNodes={}", group.nodes.len()),

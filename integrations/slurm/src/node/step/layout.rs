@@ -1,24 +1,25 @@
-//! Decides how many tasks a step has and on which of its job's nodes, and waits until those have capacity.
+//! Gives a step its layout, and waits until other steps leave capacity for it.
 
 use crate::{
     error::Error,
+    layout::{
+        distribution::Distribution,
+        step::{self, Wanted},
+    },
     node::job_dir::{Allocation, JobDir, Taken},
     request::Request,
     syntax::{
         file_pattern::{self, Names},
-        hostlist,
         options::Options,
     },
 };
 use serde::{Deserialize, Serialize};
-use std::{env, ops::Range};
+use std::{env, fmt::Display, ops::Range};
 
 /// Not one of `SLURM_*`, most of which Snakemake removes.
 pub(super) const INSIDE_STEP: &str = "HEADROOM_SLURM_STEP";
 /// Has the [`Part`] that an `srun` runs for another one.
 pub(super) const PART_VARIABLE: &str = "HEADROOM_SLURM_STEP_PART";
-const MAX_TASKS_PER_NODE: u32 = 4_096;
-const NO_SUCH_NODES: &str = "Requested node configuration is not available";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Layout {
@@ -26,6 +27,10 @@ pub(super) struct Layout {
     pub(super) tasks: u32,
     pub(super) cpus_per_task: u32,
     pub(super) gpus_per_task: Option<u32>,
+    #[serde(default)]
+    pub(super) tasks_per_gpu: Option<u32>,
+    #[serde(default)]
+    distribution: Distribution,
     pub(super) shares: Vec<Share>,
 }
 
@@ -34,7 +39,9 @@ pub(super) struct Layout {
 pub(super) struct Share {
     /// Its position in the job.
     pub(super) node: usize,
-    pub(super) ranks: Range<u32>,
+    /// Its tasks, if they are counted node by node. With a block distribution these are their ranks.
+    #[serde(rename = "ranks")]
+    slots: Range<u32>,
     /// The positions of its GPUs among the job's. Empty: it sees all.
     pub(super) gpus: Vec<u32>,
 }
@@ -58,73 +65,68 @@ impl Layout {
         options: &Options,
         request: &mut Request,
     ) -> Result<(Self, Vec<Taken>), Error> {
-        let (summary, id) = (&job.spec.summary, job.raw_id());
-        let refused =
-            |problem: &str| Error::Failed(format!("Unable to create step for job {id}: {problem}"));
-        let (nodes, named) = candidates(job, request).ok_or_else(|| refused(NO_SUCH_NODES))?;
-        request.read_size(options, if named > 0 { named } else { nodes.len() } as u32)?;
-        let inherited = env::var("SLURM_NTASKS")
-            .ok()
-            .and_then(|count| count.parse().ok())
-            .filter(|count| *count > 0);
-        let tasks = request.tasks.unwrap_or_else(|| match request.node_count == summary.nodes() {
-            true => inherited.unwrap_or(job.spec.tasks),
-            false => job.spec.tasks.div_ceil(summary.nodes()).saturating_mul(request.node_count),
-        });
-        let counts = hostlist::distribute(tasks, request.node_count.min(tasks));
-        let fitting = job.spec.cpus_per_task.min(summary.cpus / counts[0]).max(1);
-        let cpus_per_task = request.cpus_per_task.unwrap_or(fitting);
-        let overcommits = options.has("overcommit") || job.spec.overcommits;
-        let cpus = cpus_per_task.saturating_mul(if overcommits { 1 } else { counts[0] });
-        let problem = match () {
-            () if counts.len() > nodes.len() => Some(NO_SUCH_NODES),
-            () if cpus > summary.cpus || counts[0] > MAX_TASKS_PER_NODE => {
-                Some("More processors requested than permitted")
-            }
-            () if request.gpus > summary.gpus => {
-                Some("Invalid generic resource (gres) specification")
-            }
-            () if options.get("jobid").is_some_and(|named| named != id.to_string()) => {
-                Some("--jobid names another job")
-            }
-            () if !request.image.is_empty() && request.image != job.spec.image => {
-                Some("a step runs in the image of its job; give --container-image to sbatch too")
-            }
-            () => None,
+        let id = job.raw_id();
+        let refused = |problem: &dyn Display| {
+            Error::Failed(format!("Unable to create step for job {id}: {problem}"))
         };
-        problem.map_or(Ok(()), |problem| Err(refused(problem)))?;
-
-        let gpus_per_task =
-            request.gpus_per_task.or(job.spec.gpus_per_task.filter(|_| request.gpus == 0));
-        let gpus = request
-            .gpus
-            .max(gpus_per_task.unwrap_or(0).saturating_mul(counts[0]))
-            .min(summary.gpus);
+        if options.get("jobid").is_some_and(|named| named != id.to_string()) {
+            return Err(refused(&"--jobid names another job"));
+        }
+        let tasks = env::var("SLURM_NTASKS").ok().and_then(|count| count.parse().ok());
+        let of_job =
+            job.spec.for_steps(job.nodes.clone(), job.position, tasks.filter(|count| *count > 0));
+        // A job that is this step was placed by these options.
+        let named = if job.spec.stdout.is_empty() { &[][..] } else { &request.nodes };
+        let wanted = Wanted { shape: &request.shape, named, excluded: &request.excluded };
+        let alone =
+            step::lay_out(&of_job, wanted, &of_job.sizes).map_err(|refusal| refused(&refusal))?;
         // A step inside another one would wait for ever for that one's CPUs.
         let overlaps = options.has("overlap")
             || options.has("external-launcher")
             || env::var_os(INSIDE_STEP).is_some();
-        let choice = if named > counts.len() {
-            (&nodes[..named], 0, counts.len())
+        let (mut layout, taken) = if overlaps {
+            (alone, Vec::new())
         } else {
-            (&nodes[..], named, counts.len())
+            let needs_gpus = alone.shares.iter().any(|share| share.held.gpus > 0);
+            dir.take(&of_job.sizes, needs_gpus, |free| step::lay_out(&of_job, wanted, free).ok())
+                .map_err(Error::io("cannot create the step"))?
         };
-        let mut taken = match overlaps {
-            true => nodes[..counts.len()]
-                .iter()
-                .map(|&node| Taken { node, gpus: (0..gpus).collect(), _locks: None })
-                .collect(),
-            false => dir
-                .take(choice, (cpus, summary.cpus), (gpus, summary.gpus))
-                .map_err(Error::io("cannot create the step"))?,
+        let mut tasks = 0;
+        let mut shares = Vec::new();
+        for (at, share) in layout.shares.iter().enumerate() {
+            let gpus = match taken.get(at) {
+                Some(taken) if !taken.gpus.is_empty() => taken.gpus.clone(),
+                _ if share.held.gpus == 0
+                    && layout.tasks_per_gpu.is_none()
+                    && share.visible_gpus == of_job.sizes[share.node].gpus =>
+                {
+                    Vec::new()
+                }
+                _ => (0..share.visible_gpus).collect(),
+            };
+            shares.push(Share { node: share.node, slots: tasks..tasks + share.tasks, gpus });
+            tasks += share.tasks;
+        }
+        request.warnings.append(&mut layout.warnings);
+        let layout = Self {
+            number: dir.next_step().map_err(Error::io("cannot create the step"))?,
+            tasks,
+            cpus_per_task: request.shape.cpus_per_task.unwrap_or(1),
+            gpus_per_task: layout.gpus_per_task,
+            tasks_per_gpu: layout.tasks_per_gpu,
+            distribution: request.shape.distribution,
+            shares,
         };
-        taken.sort_by_key(|it| it.node);
-        let shares = taken.iter().zip(counts).scan(0, |next, (taken, count)| {
-            *next += count;
-            Some(Share { node: taken.node, ranks: *next - count..*next, gpus: taken.gpus.clone() })
-        });
-        let number = dir.next_step().map_err(Error::io("cannot create the step"))?;
-        Ok((Self { number, tasks, cpus_per_task, gpus_per_task, shares: shares.collect() }, taken))
+        Ok((layout, taken))
+    }
+
+    pub(super) fn counts(&self) -> Vec<u32> {
+        self.shares.iter().map(|share| share.slots.len() as u32).collect()
+    }
+
+    /// Those of the share at `position`.
+    pub(super) fn ranks(&self, position: usize) -> Vec<u32> {
+        self.distribution.ranks(&self.counts(), position)
     }
 
     /// For the files of the first task of the share at `position`.
@@ -132,7 +134,7 @@ impl Layout {
         let share = &self.shares[position];
         Names {
             step: Some(self.number),
-            rank: share.ranks.start,
+            rank: self.ranks(position)[0],
             node: &job.nodes[share.node],
             node_number: position,
             ..job.names()
@@ -144,18 +146,4 @@ impl Layout {
         let path = |position| file_pattern::expand(pattern, self.names(job, position));
         self.shares.len() > 1 && path(0) == path(1)
     }
-}
-
-/// The positions of the nodes that the step may use, and how many of the first ones `--nodelist` names.
-fn candidates(job: &Allocation, request: &Request) -> Option<(Vec<usize>, usize)> {
-    // A job that is this step was placed by these options.
-    let wanted = if job.spec.stdout.is_empty() { &[][..] } else { &request.nodes };
-    let is_named = |node: &usize| wanted.contains(&job.nodes[*node]);
-    let is_allowed =
-        |node: &usize| job.nodes.len() == 1 || !request.excluded.contains(&job.nodes[*node]);
-    let mut nodes: Vec<_> = (0..job.nodes.len()).filter(is_allowed).collect();
-    nodes.sort_by_key(|node| (!is_named(node), *node != job.position));
-    let named = nodes.iter().copied().filter(is_named).count();
-    (!nodes.is_empty() && wanted.iter().all(|name| job.nodes.contains(name)))
-        .then_some((nodes, named))
 }

@@ -8,7 +8,6 @@ use crate::{
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, PipeReader, PipeWriter, Read as _, Write as _},
-    ops::Range,
     os::fd::{AsFd as _, BorrowedFd},
     process::Stdio,
     sync::mpsc,
@@ -42,7 +41,7 @@ pub(super) fn patterns(options: &Options) -> [Option<&str>; 2] {
 }
 
 /// Whether one of these tasks reads the input of `srun`.
-pub(super) fn reads_input(options: &Options, ranks: &Range<u32>) -> bool {
+pub(super) fn reads_input(options: &Options, ranks: &[u32]) -> bool {
     named(options, "input").is_none_or(|text| text.parse().is_ok_and(|rank| ranks.contains(&rank)))
 }
 
