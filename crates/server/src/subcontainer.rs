@@ -65,8 +65,9 @@ pub struct Request {
     #[serde(serialize_with = "write_mounts", deserialize_with = "read_mounts")]
     pub mounts: Vec<ImageMount>,
     pub default_variables: BTreeSet<String>,
-    /// `None`: the image's.
+    /// `None`: the image's, or `default_dir` if that is the root.
     pub working_dir: Option<String>,
+    pub default_dir: Option<String>,
     pub uses_entrypoint: bool,
     pub argv: Vec<String>,
     pub environment: BTreeMap<String, String>,

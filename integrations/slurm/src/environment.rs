@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, ffi::OsString};
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
 /// The beginnings of variables that describe the job or task in which `sbatch` was called.
-const OF_PARENT_JOB: [&str; 30] = [
+const OF_PARENT_JOB: [&str; 31] = [
+    headroom_server::subcontainer::SOCKET_VARIABLE,
     "HEADROOM_GPU_",
     "HEADROOM_HIDDEN_PATHS",
     "HEADROOM_JOB",

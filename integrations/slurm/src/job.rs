@@ -212,7 +212,8 @@ impl Row {
     /// Of a job on several nodes, from its task on each. `culprit`: the attempt that explains a failure.
     fn of_ranks(
         job: &Rc<Job>,
-        (index, state): (Option<u32>, JobState),
+        index: Option<u32>,
+        state: JobState,
         ranks: &[TaskRecord],
         culprit: Option<&TaskAttempt>,
     ) -> Self {
@@ -231,7 +232,7 @@ impl Row {
 
     fn of_gang(job: &Rc<Job>, ranks: &[TaskRecord]) -> Self {
         let culprit = job.record.result.as_ref().and_then(|result| result.attempt.as_deref());
-        Self::of_ranks(job, (None, job.record.state()), ranks, culprit)
+        Self::of_ranks(job, None, job.record.state(), ranks, culprit)
     }
 
     /// Of one index of an array of gangs.
@@ -249,7 +250,7 @@ impl Row {
         let failed = ranks.iter().filter(|rank| rank.state() == JobState::Failed);
         let culprit =
             failed.filter_map(|rank| rank.attempts.last()).min_by_key(|it| it.finished_ms);
-        Self::of_ranks(job, (ranks[0].index, state), ranks, culprit)
+        Self::of_ranks(job, ranks[0].index, state, ranks, culprit)
     }
 
     /// Of a job that is no array, without another call.

@@ -1,6 +1,7 @@
 //! What runs inside a job, on its node, as its user.
 
 mod connection;
+mod container;
 mod diagnosis;
 mod environment;
 pub(crate) mod exec;

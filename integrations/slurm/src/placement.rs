@@ -177,7 +177,7 @@ fn choose_among_known(
             )));
         }
     }
-    with_directory(&nodes, request, (count as usize, named, is_lent), needs).map_err(|error| {
+    with_directory(&nodes, request, count as usize, named, is_lent, needs).map_err(|error| {
         match error {
             Error::Failed(why) => unavailable(why),
             other => other,
@@ -211,7 +211,9 @@ fn for_layout(node: &JobNode, request: &Request, is_lent: bool) -> job::Node {
 fn with_directory(
     nodes: &[&JobNode],
     request: &Request,
-    (count, named, is_lent): (usize, u32, bool),
+    count: usize,
+    named: u32,
+    is_lent: bool,
     needs: &Needs,
 ) -> Result<Placement, Error> {
     let mut usable = Vec::new();

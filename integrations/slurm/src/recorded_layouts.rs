@@ -17,7 +17,8 @@ use std::time::Duration;
 const RECORD: &str = include_str!("../../../tests/slurm/layouts.txt");
 const REFUSED: &str = "refused";
 /// Slurm refuses some harmless combinations of these, and Headroom runs them.
-const MORE_LENIENT: [&str; 6] = ["gpu", "mem", "-r", "-x", "-m plane", "--ntasks-per-node"];
+const MORE_LENIENT: [&str; 7] =
+    ["gpu", "mem", "-r", "-x", "-w node", "-m plane", "--ntasks-per-node"];
 
 /// A layout as `layouts.sh` prints it, with the warnings; or the error.
 type Answer = Result<(String, String), String>;
@@ -144,7 +145,13 @@ fn compare(bugs: Bugs) -> Tally {
                 (format!("tasks {tasks} cpus {cpus} ntasks {count}"), warnings)
             });
             let is_same = tally.judge("", line, &answer);
-            job = if is_same { submitted.ok().map(|(spec, _)| (line, spec)) } else { None };
+            // What a warning says of the job holds for its steps too.
+            let has_warning = answer.is_ok_and(|(_, warnings)| warnings.contains("warning"));
+            job = if is_same && !has_warning {
+                submitted.ok().map(|(spec, _)| (line, spec))
+            } else {
+                None
+            };
         } else if let Some((context, spec)) = &job {
             let options = command.strip_prefix("  srun").unwrap();
             tally.judge(context, line, &run_step(spec, options, bugs));
@@ -161,7 +168,7 @@ fn no_layout_differs_silently_from_that_of_slurm() {
     assert!(different.is_empty(), "{}", different.join("\n"));
     // Refusals and warnings must not stand in for layouts.
     assert!(
-        tally.same > 2_000 && (tally.refused_by_name + tally.with_warning) * 10 < tally.same,
+        tally.same > 3_000 && (tally.refused_by_name + tally.with_warning) * 10 < tally.same,
         "{tally:?}"
     );
 }

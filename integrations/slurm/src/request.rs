@@ -25,7 +25,9 @@ pub(crate) const APPLIED: Table = "
     exclusive? distribution,m= spread-job use-min-nodes
     overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
     nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
-    container-image= container-mounts= quiet,Q verbose,v help,usage,h version,V";
+    container-image= container-mounts= container-name= container-workdir= container-env= container-entrypoint
+    container-writable container-mount-home no-container-mount-home no-container-entrypoint no-container-remap-root
+    quiet,Q verbose,v help,usage,h version,V";
 /// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
 pub(crate) const IGNORED: Table = "
     account,A= qos,q= reservation= licenses,L= wckey= mcs-label= priority= prefer= cluster-constraint=
@@ -33,11 +35,11 @@ pub(crate) const IGNORED: Table = "
     hint= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core= ntasks-per-socket=
     extra-node-info,B= core-spec,S= thread-spec= mem-bind,mem_bind= gpu-bind= gres-flags=
     cpu-freq= gpu-freq= switches= network= contiguous wait-all-nodes= delay-boot= no-kill,k?
-    container-name= container-writable container-mount-home no-container-entrypoint no-container-remap-root";
+    container-readonly";
 /// They would change the result.
 pub(crate) const REFUSED: Table = "
     deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= reboot
-    container-workdir= container-save= container-entrypoint container-remap-root container-env= no-container-mount-home";
+    container-save= container-remap-root";
 
 pub(crate) const CLUSTER_NAME: &str = "headroom";
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;

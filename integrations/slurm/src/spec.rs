@@ -187,6 +187,12 @@ pub(crate) struct JobSpec {
     /// As its user has named it. Empty: none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) image: String,
+    /// Where its script starts in the image. Empty: in `directory`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) image_directory: String,
+    /// The image's values of these do not count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) kept_variables: Vec<String>,
     /// Its nodes prove this to each other.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) secret: String,

@@ -93,6 +93,11 @@ pub(crate) fn describe(
         appends: request.appends.unwrap_or(false),
         warning: request.warning,
         image: request.image.clone(),
+        image_directory: match options.get("container-workdir") {
+            Some(directory) if !request.image.is_empty() => directory.to_owned(),
+            _ => String::new(),
+        },
+        kept_variables: options.list("container-env").into_iter().map(str::to_owned).collect(),
         ..spec
     })
 }
@@ -388,6 +393,7 @@ fn framework(
         ),
         kill_grace_ms: Some(KILL_WAIT_S * 1_000),
         fails_on_memory_kill: true,
+        starts_containers: true,
         preemption_notice: request.no_requeue,
         warning: request.warning.map(|it| v1::Warning {
             signal: spec::STOPS_SOON as i32,

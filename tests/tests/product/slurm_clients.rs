@@ -231,7 +231,7 @@ fn debians_slurm_gives_the_recorded_answers() {
 #[ignore = "cargo xtask test slurm"]
 fn debians_slurm_gives_the_recorded_layouts() {
     // One of the combinations of seed 3 crashes Slurm's controller.
-    const SEEDS: [u32; 6] = [1, 2, 4, 5, 6, 7];
+    const SEEDS: [u32; 9] = [1, 2, 4, 5, 6, 7, 8, 9, 10];
     let settings = [
         ("NODES", "2"),
         ("GPUS", "4"),

@@ -42,7 +42,7 @@ const QUIET_WAIT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
-    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED];
+    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED, step::CONTAINER_FLAG];
     let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
     let job_dir = JobDir::of_this_job();
     options.given.splice(..0, variables::of_srun(&tables, job_dir.is_some()));

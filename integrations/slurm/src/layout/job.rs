@@ -32,7 +32,7 @@ pub(crate) struct JobLayout {
     pub(crate) tasks_per_node: Vec<u32>,
     /// `None`: no option implies a number.
     pub(crate) tasks: Option<u32>,
-    /// The positions of the nodes that it may run on.
+    /// The positions of the nodes that it may run on. It fits on the first ones.
     pub(crate) allowed: Vec<usize>,
     /// No other node would do, such as one that joins later.
     pub(crate) is_pinned: bool,
@@ -110,11 +110,20 @@ pub(crate) fn lay_out(shape: &Shape, nodes: &[Node]) -> Option<JobLayout> {
 /// Where Slurm 22.05 may lay the job out in another way.
 pub(crate) fn warnings(shape: &Shape, layout: &JobLayout) -> Vec<String> {
     let has_gpus = shape.least_size().gpus > 0;
+    let has_only_gpus_for_nodes = shape.nodes.is_none()
+        && shape.tasks.is_none()
+        && matches!(shape.gpus, Some(Gpus::Total(_)));
     let is_uneven = layout.sizes.iter().any(|size| *size != layout.sizes[0]);
     let warnings = [
         (
-            shape.min_cpus.is_some() && has_gpus,
-            "each node gets --mincpus; with GPUs, Slurm 22.05 may give fewer",
+            shape
+                .min_cpus
+                .is_some_and(|cpus| !cpus.is_multiple_of(shape.cpus_per_task.unwrap_or(1))),
+            "each node gets --mincpus; Slurm 22.05 may round that down to whole tasks",
+        ),
+        (
+            has_only_gpus_for_nodes && shape.tasks_per_node.is_some() && layout.sizes.len() > 1,
+            "--ntasks-per-node counts for each node that --gpus needs; Slurm 22.05 counts it once",
         ),
         (shape.cpus_per_gpu.is_some() && !has_gpus, "--cpus-per-gpu has no effect without GPUs"),
         (
@@ -212,7 +221,8 @@ fn on_first_nodes(
                 && sizes.iter().any(|it| it.fits_in(nodes[*at].most))
         }
     };
-    let allowed = (0..nodes.len()).filter(is_allowed).collect();
+    let mut allowed: Vec<_> = (0..nodes.len()).filter(is_allowed).collect();
+    allowed.sort_by_cached_key(|at| chosen.iter().all(|(own, _)| own != at));
     Some(JobLayout { sizes, tasks_per_node, tasks, allowed, is_pinned })
 }
 

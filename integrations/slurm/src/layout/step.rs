@@ -142,8 +142,9 @@ impl<'a> Planner<'a> {
         let place_in_list = |at: &usize| named.iter().position(|name| *name == job.nodes[*at]);
         let (mut named, others): (Vec<_>, _) =
             allowed.into_iter().partition(|at| place_in_list(at).is_some());
-        // Only with --nodes does Slurm prefer the first ones of the list.
-        if shape.nodes.is_some() {
+        // Only with a --nodes that the step can fill does Slurm prefer the first ones of the list.
+        if shape.nodes.is_some_and(|(least, _)| least <= shape.tasks.or(job.tasks).unwrap_or(least))
+        {
             named.sort_by_key(place_in_list);
         }
         let gpus_per_task =

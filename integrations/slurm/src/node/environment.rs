@@ -18,7 +18,8 @@ use tokio::{process::Command, time::timeout};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The beginnings of the agent's variables that the script needs too.
-const OF_THE_NODE: [&str; 6] = [
+const OF_THE_NODE: [&str; 7] = [
+    headroom_server::subcontainer::SOCKET_VARIABLE,
     "CUDA_",
     "HEADROOM_JOB",
     "HEADROOM_HIDDEN_PATHS",
@@ -76,10 +77,12 @@ pub(super) fn replace_unusable_paths(environment: &mut Environment) -> bool {
     lacks_home
 }
 
+pub(super) fn is_of_node(name: &OsStr) -> bool {
+    OF_THE_NODE.iter().any(|it| name.as_bytes().starts_with(it.as_bytes()))
+}
+
 /// Sets the variables that differ between the job's nodes.
 pub(super) fn localize(environment: &mut Environment, allocation: &Allocation, dir: &JobDir) {
-    let is_of_node =
-        |name: &OsString| OF_THE_NODE.iter().any(|it| name.as_bytes().starts_with(it.as_bytes()));
     environment.extend(env::vars_os().filter(|(name, _)| is_of_node(name)));
     let path =
         environment.remove(OsStr::new("PATH")).or_else(|| env::var_os("PATH")).unwrap_or_default();
@@ -108,8 +111,9 @@ pub(super) fn complete(
     let Allocation { number, index, nodes, user, spec, .. } = allocation;
     // As with Pyxis, the image's PATH and its other variables win over the submitter's.
     let of_image = env::var(IMAGE_VARIABLES).unwrap_or_default();
-    environment
-        .extend(of_image.split(',').filter_map(|name| Some((name.into(), env::var_os(name)?))));
+    let of_image =
+        of_image.split(',').filter(|name| !spec.kept_variables.iter().any(|it| it == name));
+    environment.extend(of_image.filter_map(|name| Some((name.into(), env::var_os(name)?))));
     localize(&mut environment, allocation, dir);
     let mut set = |names: &[&str], value: &dyn ToString| {
         environment.extend(names.iter().map(|name| (name.into(), value.to_string().into())));
@@ -124,7 +128,10 @@ pub(super) fn complete(
     set(&["ENVIRONMENT"], &"BATCH");
     set(&["SLURM_JOB_NUM_NODES", "SLURM_NNODES"], &nodes.len());
     set(&["SLURM_PROCID", "SLURM_LOCALID", "SLURM_NODEID", "SLURM_GTIDS"], &0);
-    set(&["PWD"], &spec.directory);
+    set(
+        &["PWD"],
+        if spec.image_directory.is_empty() { &spec.directory } else { &spec.image_directory },
+    );
     if let Some(index) = index {
         set(&["SLURM_ARRAY_JOB_ID"], number);
         set(&["SLURM_ARRAY_TASK_ID"], index);

@@ -3,7 +3,7 @@
 use super::{
     diagnosis,
     environment::{complete, login_environment, replace_unusable_paths},
-    exec,
+    exec::{self, die_by},
     files::{self, Outputs},
     gang::{self, OtherNodes, PeerEvent, Role, Stop},
     job_dir::{Allocation, JobDir, Target},
@@ -32,11 +32,7 @@ use std::{
     env,
     fs::{File, OpenOptions},
     io::{self, Write as _},
-    os::unix::{
-        ffi::OsStrExt as _,
-        fs::OpenOptionsExt as _,
-        process::{CommandExt as _, ExitStatusExt as _},
-    },
+    os::unix::{ffi::OsStrExt as _, fs::OpenOptionsExt as _, process::ExitStatusExt as _},
     process::{ExitStatus, Stdio},
     sync::Arc,
     time::Duration,
@@ -108,6 +104,9 @@ pub(crate) async fn run() -> Result<u8, Error> {
     command.env_clear().envs(complete(environment, &allocation, &dir));
     env::set_current_dir(&spec.directory)
         .map_err(Error::io(format!("cannot work in {}", spec.directory)))?;
+    if !spec.image_directory.is_empty() {
+        command.current_dir(&spec.image_directory);
+    }
     let errors = match connect(&mut command, &allocation, &dir).await {
         Ok(errors) => errors,
         Err(error) => {
@@ -178,14 +177,6 @@ fn write_script(dir: &JobDir, script: &Bytes) -> io::Result<std::path::PathBuf> 
         .open(&path)?
         .write_all(script.get().as_bytes())?;
     Ok(path)
-}
-
-/// A shell does it, because an exec removes this process's signal handlers.
-fn die_by(signal: i32) -> Result<u8, Error> {
-    let line = format!("ulimit -c 0; kill -{signal} $$; exit {}", exit_code::of_signal(signal));
-    Err(Error::io("cannot execute /bin/sh")(
-        std::process::Command::new("/bin/sh").args(["-c", &line]).env_clear().exec(),
-    ))
 }
 
 /// Opens the script's files. Returns that for its errors.

@@ -6,8 +6,11 @@ mod open_mpi;
 mod remote;
 mod streams;
 
+pub(crate) use remote::CONTAINER_FLAG;
+
 use super::{
     connection::{self, Message},
+    container::{self, Container},
     exec,
     files::Outputs,
     job_dir::{Allocation, JobDir},
@@ -73,6 +76,7 @@ pub(crate) async fn run(
             .run_here(dir, None, signals, TimeLimit::default())
             .await;
     }
+    let container = Container::of_step(dir, job, options, &mut request)?;
     let (layout, _taken) = Layout::take(dir, job, options, &mut request)?;
     // A job that is this step has had its warning.
     let is_own_job = job.spec.stdout.is_empty();
@@ -99,7 +103,13 @@ pub(crate) async fn run(
         let ids =
             |server: &PmiServer| ranks.iter().map(|rank| server.ids()[*rank as usize]).collect();
         let pmi = server.as_ref().map(|server| (server.port(), ids(server)));
-        Part { layout: layout.clone(), position, launcher: launcher.clone(), pmi }
+        Part {
+            layout: layout.clone(),
+            position,
+            launcher: launcher.clone(),
+            pmi,
+            container: container.clone(),
+        }
     };
     let step = Step { job, options, part: part(0), appends };
     let signals = listen().map_err(Error::io("cannot handle signals"))?;
@@ -127,7 +137,8 @@ impl Step<'_> {
 
     /// `ranks`: those on this node.
     fn environment(&self, ranks: &[u32], local_rank: usize) -> Environment {
-        let (Part { layout, position, launcher, pmi }, share) = (&self.part, self.share());
+        let (Part { layout, position, launcher, pmi, container }, share) =
+            (&self.part, self.share());
         let rank = ranks[local_rank];
         let mut own: Environment = env::vars_os().collect();
         own.retain(|name, _| {
@@ -171,6 +182,9 @@ impl Step<'_> {
             };
             let own = of_step.cycle().skip(first).take(count);
             set(&["CUDA_VISIBLE_DEVICES"], &own.collect::<Vec<_>>().join(","));
+        }
+        if let Some(container) = container {
+            set(&[container::VARIABLE], &serde_json::to_string(container).unwrap_or_default());
         }
         if let Some((port, ids)) = pmi {
             set(&["PMI_PORT"], &format!("{launcher}:{port}"));

@@ -1,6 +1,6 @@
 //! `sbatch --nodes`, and lent GPUs.
 
-use headroom_tests::{LONG, NodeSize, ReferenceCluster, Shell};
+use headroom_tests::{ImageRegistries, LONG, NodeSize, ReferenceCluster, Shell};
 use std::{env, path::Path};
 
 /// Runs a script on both nodes, and prints its output with FIRST and SECOND for their names.
@@ -232,23 +232,156 @@ fn only_the_gpus_that_the_operator_lists_are_lent() {
     );
 }
 
+/// As Debian and Ubuntu install it, each node's /etc/hosts has its own name at 127.0.1.1.
+fn join_with_usual_hosts_file(cluster: &mut ReferenceCluster) {
+    for node in &cluster.nodes {
+        node.shell("root").out(
+            r#"sed "s/.* $(hostname)$/127.0.1.1 $(hostname)/" /etc/hosts > hosts; mount --bind hosts /etc/hosts
+            hostname --ip-address | grep -x 127.0.1.1"#,
+        );
+    }
+    cluster.join_both("");
+}
+
+#[test]
+fn the_names_of_a_jobs_nodes_lead_to_their_addresses() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    join_with_usual_hosts_file(&mut cluster);
+    let addresses = format!("{}\n{}", cluster.nodes[0].address, cluster.nodes[1].address);
+    assert_eq!(
+        cluster.login.shell("ann").out(&job("", "srun hostname --ip-address | sort")),
+        addresses
+    );
+}
+
+/// Of the images `base`, `app` and `libc`, only the last one has glibc.
+fn with_image(settings: &str) -> Option<(ReferenceCluster, ImageRegistries)> {
+    let (mut cluster, registries) = ImageRegistries::start(&[])?;
+    cluster.laptop.shell("ann").out(
+        "base_layer; image base base.tar; umoci config --image oci:base --config.env WORD=image; push base
+        umoci config --image oci:base --tag app --config.workingdir /data; push app
+        tar -chf libc.tar $(ldd $(which headroom) | grep -o '/[^ ]*'); echo in the job > marker; tar -cf top.tar marker
+        image libc base.tar libc.tar top.tar; push libc",
+    );
+    cluster.join_both(settings);
+    Some((cluster, registries))
+}
+
+#[test]
+fn a_step_has_an_image_and_mounts_of_its_own() {
+    run_steps_in_images("");
+}
+
+#[test]
+fn a_step_has_an_image_on_nodes_without_isolation() {
+    run_steps_in_images("isolation = 'off'");
+}
+
+fn run_steps_in_images(settings: &str) {
+    let Some((cluster, _registries)) = with_image(settings) else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("mkdir in results; echo sent > in/file");
+    let script = r#"export WORD=job OTHER=job
+        srun -l --container-image docker.io#base --container-mounts ./in:/in:ro,$PWD/results:/results sh -c \
+            'echo $(cat /marker /in/file in/file) $WORD $OTHER; touch /results/$SLURM_PROCID; ! touch /in/new 2> /dev/null' | sort
+        echo results/* in/*
+        one() { srun -Q -N1 -n1 "$@"; }
+        one --container-image app --container-name kept pwd; one --container-name kept --container-workdir /bin pwd
+        one --container-image base --container-env WORD sh -c 'echo $WORD'; echo typed | one --container-image base cat
+        one --container-image base --no-container-mount-home sh -c 'test -e /home/ann/in || echo no home'
+        one --container-image base sh -c 'exit 7' 2> /dev/null; echo $?
+        srun --container-image base sh -c 'trap "exit 0" USR1; touch ready-$SLURM_PROCID; while :; do sleep 0.1; done' 2> /dev/null &
+        until [ -e ready-0 -a -e ready-1 ]; do sleep 0.1; done; kill -USR1 $!; wait $!"#;
+    assert_eq!(
+        ann.out(&job("", script)),
+        "0: in the image sent sent image job\n1: in the image sent sent image job\nresults/0 results/1 in/file\n\
+         /data\n/bin\njob\ntyped\nno home\n7"
+    );
+    let script = "cat /marker; srun -N1 -n1 cat /marker; srun --container-image base cat /marker in/file | sort
+        srun -N1 -n1 --container-mounts $PWD/in:/in cat /marker /in/file";
+    assert_eq!(
+        ann.out(&job("--container-image libc", script).replace("#!/bin/bash", "#!/bin/sh")),
+        "in the job\nin the job\nin the image\nin the image\nsent\nsent\nin the job\nsent"
+    );
+}
+
+#[test]
+fn a_steps_containers_outlive_the_agent_and_end_with_their_srun_or_job() {
+    let Some((mut cluster, _registries)) = with_image("") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "task.sh",
+        "trap 'sleep 2; touch saved-$SLURM_PROCID; exit' TERM
+        while :; do echo $$ > alive-$1-$SLURM_PROCID; sleep 0.1; done\n",
+    );
+    let script = "srun --container-image base sh task.sh 1 & until [ -e kill ]; do sleep 0.1; done; kill -KILL $!
+        trap : TERM; srun --container-image base sh task.sh 2; true";
+    let id = ann.out(&format!("sbatch --parsable -N2 --wrap '{script}'"));
+    let both_run = |step: u32| format!("rm -f alive-*; sleep 1; ls alive-{step}-0 alive-{step}-1");
+    ann.until(&both_run(1));
+    cluster.join_both("");
+    let ann = cluster.login.shell("ann");
+    ann.until(&both_run(1));
+    ann.out("touch kill");
+    ann.until(&format!("{} && ! ls alive-1-*", both_run(2)));
+    ann.out(&format!("scancel {id}"));
+    ann.until("[ -z \"$(squeue -h)\" ]");
+    assert_eq!(ann.out("rm alive-*; sleep 1; echo saved-* alive-*"), "saved-0 saved-1 alive-*");
+}
+
+#[test]
+fn a_step_with_a_wrong_image_or_mount_fails_with_the_cause() {
+    let Some((cluster, _registries)) = with_image("") else { return };
+    cluster.login.shell("bob").out("echo private > secret");
+    let ann = cluster.login.shell("ann");
+    ann.out("ln -s /home/bob link");
+    for (options, cause) in [
+        ("base --container-mounts /home/bob/secret:/x", "/home/bob/secret"),
+        ("base --container-mounts $PWD/link/secret:/x", "link/secret"),
+        ("base --container-mounts /srv/state/agent:/x", "/srv/state"),
+        ("base --container-mounts /tmp:x", "--container-mounts=/tmp:x"),
+        ("none", "no such image"),
+        ("./train.sqsh", "name the image that it was imported from"),
+    ] {
+        let out = ann.out(&job("", &format!("srun --container-image {options} cat /x")));
+        assert!(
+            out.starts_with("job ") && out.contains(cause) && !out.contains("private"),
+            "{options}: {out}"
+        );
+    }
+    assert_eq!(ann.out("squeue -h"), "");
+    ann.until("[ -z \"$(headroom ps | grep slurm)\" ]");
+}
+
 #[test]
 #[ignore = "cargo xtask test pytorch"]
 fn pytorch_reaches_the_same_loss_on_two_nodes_as_on_one() {
     let prefix = env::var("HEADROOM_PYTORCH").expect("cargo xtask test pytorch sets it");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/pytorch");
     let installed = [(Path::new(&prefix), "/mnt/pytorch"), (&example, "/mnt/example")];
-    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
-    cluster.join_both("");
+    let (mut cluster, _registries) =
+        ImageRegistries::start(&installed).expect("this test needs root");
+    // PyTorch has more than a gigabyte, so the image has only glibc and `torchrun`, and gets the rest as a mount. The
+    // first line of `torchrun` has the path at which it was installed.
+    cluster.laptop.shell("ann").out(
+        "base_layer; mkdir -p top/usr/local/bin; sed '1c #!/opt/conda/bin/python' /mnt/pytorch/bin/torchrun > top/usr/local/bin/torchrun
+        chmod +x top/usr/local/bin/torchrun; tar -cf top.tar -C top .
+        tar -chf libc.tar /lib64/ld-linux* /lib/*-linux-gnu/lib{c,m,mvec,dl,rt,util,resolv,pthread}.so.? --ignore-failed-read
+        image torch base.tar libc.tar top.tar; push torch",
+    );
+    join_with_usual_hosts_file(&mut cluster);
     let ann = cluster.login.shell("ann");
-    // Its first line has the path at which it was installed.
     ann.out("cp /mnt/example/* .; sed '1c #!/mnt/pytorch/bin/python' /mnt/pytorch/bin/torchrun > .local/bin/torchrun; chmod +x .local/bin/torchrun");
-    let [one, two] = [1, 2].map(|nodes| {
-        let line = format!("sbatch -QW --nodes {nodes} -o out train.sh || cat out >&2; sed -n 's/^{nodes} ranks: //p' out");
+    let runs = [(1, "train.sh"), (2, "train.sh"), (2, "train_in_image.sh")];
+    let [one, two, in_image] = runs.map(|(nodes, script)| {
+        let line = format!(
+            "IMAGE=torch MOUNTS=$PWD:/workspace,/mnt/pytorch:/opt/conda:ro sbatch -QW --nodes {nodes} -o out {script} || cat out >&2
+            sed -n 's/^{nodes} ranks: //p' out"
+        );
         let done = ann.spawn(&line).done_within(LONG);
-        assert!(done.out.starts_with("loss 0."), "{done:?}");
+        assert!(done.out.starts_with("loss 0."), "{script}: {done:?}");
         done.out
     });
-    println!("one node: {one}two nodes: {two}");
-    assert_eq!(one, two);
+    println!("one node: {one}two nodes: {two}two nodes, in an image: {in_image}");
+    assert_eq!([&two, &in_image], [&one; 2]);
 }

@@ -153,7 +153,12 @@ impl Call<'_> {
             return Err("its image has no default command; name one".to_owned());
         }
         if let Some(own) = &mut launch.spec.image {
-            let dir = request.working_dir.as_ref().unwrap_or(&image.config.working_dir);
+            let of_image = &image.config.working_dir;
+            let dir = match (&request.working_dir, &request.default_dir) {
+                (Some(named), _) => named,
+                (None, Some(default)) if ["", "/"].contains(&of_image.as_str()) => default,
+                (None, _) => of_image,
+            };
             own.working_dir = Some(Path::new("/").join(dir));
         }
         warn_without_driver(&launch.spec, self.streams[2].as_fd());

@@ -6,7 +6,10 @@ use crate::{
         distribution::Distribution,
         step::{self, Wanted},
     },
-    node::job_dir::{Allocation, JobDir, Taken},
+    node::{
+        container::Container,
+        job_dir::{Allocation, JobDir, Taken},
+    },
     request::Request,
     syntax::{
         file_pattern::{self, Names},
@@ -55,6 +58,8 @@ pub(super) struct Part {
     pub(super) launcher: String,
     /// The port of the PMI server there, and the ID of each task of this share.
     pub(super) pmi: Option<(u16, Vec<u32>)>,
+    #[serde(default)]
+    pub(super) container: Option<Container>,
 }
 
 impl Layout {

@@ -24,7 +24,7 @@ impl Singletons {
         let file = dir.0.join(format!("open-mpi-{}", process::id()));
         let is_fatal = kind.starts_with("pmix");
         let is_wanted = tasks > 1 && kind != "none" && env::var_os(SELECTION_VARIABLE).is_none();
-        is_wanted.then(|| Self { file, is_fatal })
+        if is_wanted { Some(Self { file, is_fatal }) } else { None }
     }
 
     pub(super) fn prepare(&self, environment: &mut Environment) {

@@ -24,6 +24,10 @@ use tokio::{
     task::spawn_blocking,
 };
 
+/// An option of `srun` without effect. An earlier release refuses it; otherwise it would run the tasks outside their
+/// container.
+pub(crate) const CONTAINER_FLAG: &str = "headroom-container";
+
 pub(super) async fn start(
     job: &Allocation,
     part: &Part,
@@ -32,8 +36,9 @@ pub(super) async fn start(
 ) -> io::Result<Connection> {
     let variables =
         env::vars_os().chain([(PART_VARIABLE.into(), serde_json::to_string(part)?.into())]);
+    let flag = part.container.as_ref().map(|_| Bytes::of(format!("--{CONTAINER_FLAG}")));
     let step = Message::Step {
-        arguments: arguments.iter().map(Bytes::of).collect(),
+        arguments: flag.into_iter().chain(arguments.iter().map(Bytes::of)).collect(),
         environment: variables.map(|(name, value)| (Bytes::of(name), Bytes::of(value))).collect(),
         directory: Bytes::of(directory),
     };

@@ -19,10 +19,9 @@ fn a_slurm_job_runs_in_an_image_on_all_its_nodes() {
     let line = "mkdir project; cd project
         sbatch -QW -N2 -o out --container-image libc --wrap 'srun -l cat /marker; cat ~/file' || true; sort out";
     assert_eq!(ann.out(line), "0: in the image\n1: in the image\nshared");
-    ann.fails(
-        "sbatch --container-image libc --container-mounts /a:/b --wrap true",
-        "the same path",
-    );
+    let line = "sbatch -QW -o out --container-image libc --container-mounts .:/moved:ro --container-workdir /moved \\
+        --wrap 'pwd; cat file; touch new 2> /dev/null || echo read-only' || true; cat out";
+    assert_eq!(ann.out(line), "/moved\nshared\nread-only");
     ann.fails("sbatch --container-image none --wrap true", "no such image");
     ann.fails("srun --container-image base true", "glibc");
     ann.out("headroom why $(sbatch -W --parsable --container-image base --wrap true) | grep glibc");
