@@ -76,7 +76,7 @@ pub(crate) fn lay_out(shape: &Shape, nodes: &[Node]) -> Option<JobLayout> {
     let (least, most) = node_counts(shape, named).into_inner();
     let counts = least..=most.min(nodes.len() as u32);
     let has_gpu_total = matches!(shape.gpus, Some(Gpus::Total(_)))
-        || shape.gpus_per_task.is_some() && shape.tasks.is_some();
+        || shape.gpus_per_task.or(shape.tasks_per_gpu).is_some() && shape.tasks.is_some();
     let is_range = shape.nodes.is_some() && !has_gpu_total;
     let pool = |size: fn(&Node) -> Size| -> Pool { nodes.iter().map(size).enumerate().collect() };
     let free = pool(|node| Size { cpus: node.free_cpus.min(node.offered.cpus), ..node.offered });
@@ -116,10 +116,10 @@ pub(crate) fn warnings(shape: &Shape, layout: &JobLayout) -> Vec<String> {
     let is_uneven = layout.sizes.iter().any(|size| *size != layout.sizes[0]);
     let warnings = [
         (
-            shape
-                .min_cpus
-                .is_some_and(|cpus| !cpus.is_multiple_of(shape.cpus_per_task.unwrap_or(1))),
-            "each node gets --mincpus; Slurm 22.05 may round that down to whole tasks",
+            shape.min_cpus.is_some_and(|cpus| {
+                has_gpus || !cpus.is_multiple_of(shape.cpus_per_task.unwrap_or(1))
+            }),
+            "each node gets --mincpus; with --cpus-per-task or GPUs, Slurm 22.05 may give fewer",
         ),
         (
             has_only_gpus_for_nodes && shape.tasks_per_node.is_some() && layout.sizes.len() > 1,
