@@ -63,8 +63,9 @@ is_idle() { [[ $(sinfo -h -p lent -o %t) == idle ]]; }
 mungekey -c -k "$dir/munge.key"
 munged -f --key-file="$dir/munge.key" --socket="$dir/munge.sock" --pid-file="$dir/munged.pid" \
     --log-file="$dir/munged.log" --seed-file="$dir/munged.seed"
+# Its temporary files are named by its process ID, which is the same in each PID namespace.
 mariadbd --no-defaults --user=root --skip-grant-tables --datadir="$dir/db" --socket="$dir/db.sock" \
-    --pid-file="$dir/db.pid" > "$dir/db.log" 2>&1 &
+    --tmpdir="$dir" --pid-file="$dir/db.pid" > "$dir/db.log" 2>&1 &
 await mariadb --no-defaults --socket="$dir/db.sock" -e 'select 1'
 slurmdbd
 await sacctmgr show cluster
