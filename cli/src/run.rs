@@ -5,7 +5,7 @@ pub(crate) mod args;
 mod default_size;
 mod docker;
 mod here;
-mod image;
+pub(crate) mod image;
 mod interactive;
 pub(crate) mod lent_default;
 mod lines;

@@ -34,35 +34,44 @@ pub(super) struct ImageArgs {
 impl ImageArgs {
     /// An archive gets its reference when it is stored.
     pub(super) fn container(&self) -> Option<Container> {
-        let reference = self.reference.clone()?;
-        let login = (!is_path(&reference))
-            .then(|| registry_login::for_image(&reference))
-            .flatten()
-            .unwrap_or_default();
+        let image = sandbox_image(self.reference.as_deref()?);
         Some(
             SandboxImage {
-                reference,
-                login,
                 replaces_entrypoint: self.no_entrypoint,
                 mounts: self.mounts.clone(),
-                ..SandboxImage::default()
+                ..image
             }
             .into(),
         )
     }
 
     pub(super) fn archive(&self) -> Result<Option<Upload>, Failure> {
-        let Some(path) = self.reference.as_deref().filter(|text| is_path(text)) else {
-            return Ok(None);
-        };
-        let upload = Upload::of(Path::new(path));
-        upload
-            .map(Some)
-            .map_err(|error| Failure::Usage(format!("cannot send the image {path}: {error}")))
+        self.reference.as_deref().map_or(Ok(None), archive)
     }
 }
 
-fn reference(text: &str) -> Result<String, String> {
+/// The image that the user has typed, with their login at its registry.
+pub(crate) fn sandbox_image(reference: &str) -> SandboxImage {
+    let login = if is_path(reference) { None } else { registry_login::for_image(reference) };
+    SandboxImage {
+        reference: reference.to_owned(),
+        login: login.unwrap_or_default(),
+        ..SandboxImage::default()
+    }
+}
+
+/// None: the image is at a registry.
+pub(crate) fn archive(reference: &str) -> Result<Option<Upload>, Failure> {
+    if !is_path(reference) {
+        return Ok(None);
+    }
+    let upload = Upload::of(Path::new(reference));
+    upload
+        .map(Some)
+        .map_err(|error| Failure::Usage(format!("cannot send the image {reference}: {error}")))
+}
+
+pub(crate) fn reference(text: &str) -> Result<String, String> {
     if !is_path(text) {
         text.parse::<Reference>().map_err(|error| error.to_string())?;
     } else if Path::new(text).is_dir() {
