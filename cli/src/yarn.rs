@@ -1,5 +1,7 @@
 //! `headroom yarn`: Hadoop YARN on this cluster.
 
+mod join;
+
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -7,9 +9,12 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use headroom_agent::runtime::containers::local_proof;
 use headroom_client::Allocators;
-use headroom_hadoop::{Directory, Notice, Running, Settings, Status, YarnError, YarnStatus};
+use headroom_hadoop::{
+    Directory, Machine, Notice, Running, Settings, Status, YarnError, YarnStatus,
+};
 use serde_json::json;
 
+use self::join::JoinArgs;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, number, paint};
@@ -30,6 +35,7 @@ Examples:
   headroom yarn up                                         leave it running
   headroom yarn jar hadoop-mapreduce-examples pi 4 1000    in another terminal
   headroom yarn down
+  headroom yarn up --join $HADOOP_CONF_DIR --image IMAGE   lend NodeManagers to your team's YARN
 
 docs/guides/hadoop.md says more.")]
 pub(crate) struct YarnArgs {
@@ -42,7 +48,7 @@ pub(crate) struct YarnArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    Up(UpArgs),
+    Up(Box<UpArgs>),
     /// Show its nodes and applications
     Status {
         /// Wait at most this long for YARN to be ready
@@ -52,7 +58,7 @@ enum Action {
     Jar(JarArgs),
     /// Print the environment for Spark and other clients: eval "$(headroom yarn env)"
     Env,
-    /// Stop YARN and all its applications
+    /// Stop YARN and all its applications; after `up --join`, only the lent NodeManagers
     Down,
 }
 
@@ -74,8 +80,10 @@ struct UpArgs {
     #[arg(long, env = "HADOOP_HOME", value_name = "DIR")]
     hadoop_home: Option<PathBuf>,
     /// Port of the ResourceManager's web UI and REST API; it also uses the next four
-    #[arg(long, default_value_t = 8088, value_parser = clap::value_parser!(u16).range(1..65_000))]
+    #[arg(long, default_value_t = 8088, conflicts_with = "join", value_parser = clap::value_parser!(u16).range(1..65_000))]
     port: u16,
+    #[command(flatten)]
+    join: JoinArgs,
 }
 
 /// Run a jar on YARN, as `hadoop jar` does
@@ -106,7 +114,11 @@ pub(crate) async fn yarn(
             show(&status(&client, &directory, wait.unwrap_or_default()).await?, output)
         }
         Action::Jar(args) => {
-            let source = directory.running()?.jar(&args.jar).args(&args.arguments).exec();
+            let running = directory.running()?;
+            if let Some(team) = running.team {
+                return Err(YarnError::NoClient { configuration: team.configuration }.into());
+            }
+            let source = running.jar(&args.jar).args(&args.arguments).exec();
             Err(Failure::Io { action: "cannot run Java", source })
         }
         Action::Env => print_variables(&directory.running()?, &directory, output),
@@ -123,32 +135,44 @@ async fn start(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let hostname = nix::unistd::gethostname()
-        .map_err(|e| Failure::Io { action: "cannot read this machine's name", source: e.into() })?;
+    let join = args.join.prepare(client)?;
     let settings = Settings {
         directory,
-        hadoop_home: args.hadoop_home.clone(),
         role: args.role.clone(),
-        lent: args.lent || crate::run::lent_default::applies(client).await,
+        lent: args.lent || join.is_some() || crate::run::lent_default::applies(client).await,
         node_memory_mib: args.node_memory.mib() as u64,
-        port: args.port,
         user: default_user(client).await?,
-        hostname: hostname.to_string_lossy().into_owned(),
-        // YARN works with this machine's files, so its tasks must not be isolated from them.
-        variables: Vec::from_iter(
-            local_proof::own().map(|proof| (local_proof::VARIABLE.to_owned(), proof)),
-        ),
     };
     let say = |notice: Notice| {
         let text = || paint(format!("headroom: {notice}"), Tone::Faint, output.color);
         // YARN runs on, also if nobody reads this.
         let _ = output.either(&notice, text);
     };
+    let manage = async {
+        match &join {
+            Some(join) => Ok(headroom_hadoop::join(client, &settings, join, &say).await?),
+            None => Ok(headroom_hadoop::up(client, &settings, &this_machine(args)?, &say).await?),
+        }
+    };
     let (mut signals, _third_signal) = Signals::listen()?;
     tokio::select! {
-        ended = headroom_hadoop::up(client, &settings, &say) => Ok(ended?),
+        ended = manage => ended,
         _ = signals.next() => Ok(()),
     }
+}
+
+fn this_machine(args: &UpArgs) -> Result<Machine, Failure> {
+    let hostname = nix::unistd::gethostname()
+        .map_err(|e| Failure::Io { action: "cannot read this machine's name", source: e.into() })?;
+    Ok(Machine {
+        hadoop_home: args.hadoop_home.clone(),
+        port: args.port,
+        hostname: hostname.to_string_lossy().into_owned(),
+        // YARN works with this machine's files, so its tasks must not be isolated from them.
+        variables: Vec::from_iter(
+            local_proof::own().map(|proof| (local_proof::VARIABLE.to_owned(), proof)),
+        ),
+    })
 }
 
 /// The state of YARN, as soon as it serves, or after `wait_time`.
@@ -161,6 +185,7 @@ async fn status(
     loop {
         let status = headroom_hadoop::status(client, directory).await;
         let is_starting = match &status {
+            Ok(status) if status.joined => status.nodes.iter().all(|node| node.yarn.is_none()),
             Ok(status) => status.applications.is_none(),
             Err(error) => matches!(error, YarnError::NotRunning { .. }),
         };
@@ -176,6 +201,7 @@ fn show(status: &Status, output: Output) -> Result<(), Failure> {
         return output.json(status);
     }
     let applications = match &status.applications {
+        None if status.joined => "the ResourceManager does not answer".to_owned(),
         None => "the ResourceManager does not answer yet".to_owned(),
         Some(now) => format!(
             "applications: {} running, {} pending; containers: {} running, {} pending",
@@ -183,22 +209,28 @@ fn show(status: &Status, output: Output) -> Result<(), Failure> {
         ),
     };
     output.line(format!("{}  {applications}", status.url))?;
-    let headings = ["NODEMANAGER", "STATE", "CPUS", "MEMORY", "CONTAINERS", "FOR CONTAINERS"];
+    let mut headings =
+        vec!["NODEMANAGER", "STATE", "CPUS", "MEMORY", "CONTAINERS", "FOR CONTAINERS"];
+    headings.extend(status.joined.then_some("NODE"));
     let mut table = output.table(&headings);
     for node in &status.nodes {
         let yarn = node.yarn.as_ref();
-        let state = yarn.map_or("starting", |yarn| yarn.state.as_str());
+        let unlisted =
+            if status.joined && status.applications.is_none() { "unknown" } else { "starting" };
+        let state = yarn.map_or(unlisted, |yarn| yarn.state.as_str());
         let given = |yarn: &YarnStatus| {
             format!("{}, {} cores", amount::memory(yarn.memory_mib as f64), yarn.virtual_cores)
         };
-        table.add_row([
+        let mut row = vec![
             cell(&node.task_id, Tone::Plain),
             cell(state, Tone::Plain),
             number(amount::cpus(node.cpus)),
             number(amount::memory(node.memory_mib as f64)),
             number(yarn.map_or_else(|| "-".into(), |yarn| yarn.containers.to_string())),
             number(yarn.map_or_else(|| "-".into(), given)),
-        ]);
+        ];
+        row.extend(status.joined.then(|| cell(&node.hostname, Tone::Plain)));
+        table.add_row(row);
     }
     output.line(table)?;
     let registered = status.nodes.iter().filter_map(|node| Some((node, node.yarn.as_ref()?)));
@@ -213,10 +245,16 @@ fn print_variables(
     directory: &Directory,
     output: Output,
 ) -> Result<(), Failure> {
-    let (configuration, java) = (directory.configuration(), &running.java);
-    let record = json!({ "HADOOP_CONF_DIR": configuration, "JAVA_HOME": java });
     let quoted =
         |value: &PathBuf| format!("'{}'", value.display().to_string().replace('\'', r"'\''"));
+    if let Some(team) = &running.team {
+        let record = json!({ "HADOOP_CONF_DIR": team.configuration });
+        return output
+            .either(&record, || format!("export HADOOP_CONF_DIR={}", quoted(&team.configuration)));
+    }
+    let configuration = directory.configuration();
+    let java = &running.java;
+    let record = json!({ "HADOOP_CONF_DIR": configuration, "JAVA_HOME": java });
     output.either(&record, || {
         format!("export HADOOP_CONF_DIR={} JAVA_HOME={}", quoted(&configuration), quoted(java))
     })

@@ -1,8 +1,9 @@
 //! How much a NodeManager gives to containers.
 
-use crate::configuration::CONTAINER_MIB;
 use crate::size::{Size, TOLERANCE};
 
+/// Memory of a container, in MiB. Hadoop's own 1024 leave most of it unused.
+pub(crate) const CONTAINER_MIB: u64 = 512;
 /// The NodeManager itself, beside its containers. Measured: 195 MiB.
 pub(crate) const OVERHEAD_MIB: u64 = 512;
 /// Containers wait for disks and each other, so two share a CPU.

@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
+use crate::capacity::CONTAINER_MIB;
 use crate::directory::Directory;
 use crate::error::YarnError;
+use crate::site::Site;
 
 type Property = (&'static str, String);
 
@@ -40,8 +43,14 @@ const SCHEDULER: [(&str, &str); 7] = [
         "org.apache.hadoop.yarn.util.resource.DominantResourceCalculator",
     ),
 ];
-/// Memory of a container, in MiB. Hadoop's own 1024 leave most of it unused.
-pub(crate) const CONTAINER_MIB: u64 = 512;
+/// For each NodeManager that is a task.
+pub(crate) const NODE_MANAGER: [(&str, &str); 3] = [
+    // The NodeManager ends a container that uses too much memory, before the kernel ends one
+    // of its choice. Virtual memory says nothing about Java.
+    ("yarn.nodemanager.resource.memory.enforced", "false"),
+    ("yarn.nodemanager.vmem-check-enabled", "false"),
+    ("yarn.nodemanager.disk-health-checker.max-disk-utilization-per-disk-percentage", "99"),
+];
 
 /// The ResourceManager's ports. The first serves its page.
 pub(crate) fn ports(first: u16) -> RangeInclusive<u16> {
@@ -56,16 +65,23 @@ pub(crate) fn write(
     port: u16,
 ) -> Result<(), YarnError> {
     let folder = directory.configuration();
-    fs::create_dir_all(&folder).map_err(YarnError::io("cannot create", &folder))?;
     let data = directory.data().display().to_string();
     let classpath = format!("{},{jars}", folder.display());
     let files = [
-        ("core-site.xml", xml(&core(&data))),
-        ("yarn-site.xml", xml(&yarn(&data, classpath, host, port))),
-        ("mapred-site.xml", xml(&mapreduce(&data, jars))),
-        ("log4j.properties", LOG.to_owned()),
+        ("core-site.xml", Site::from_iter(core(&data)).to_xml()),
+        ("yarn-site.xml", Site::from_iter(yarn(&data, classpath, host, port)).to_xml()),
+        ("mapred-site.xml", Site::from_iter(mapreduce(&data, jars)).to_xml()),
     ];
-    for (name, text) in files {
+    write_files(&folder, files)
+}
+
+/// Makes a configuration folder of these names and texts, and the settings for logs.
+pub(crate) fn write_files(
+    folder: &Path,
+    files: impl IntoIterator<Item = (&'static str, String)>,
+) -> Result<(), YarnError> {
+    fs::create_dir_all(folder).map_err(YarnError::io("cannot create", folder))?;
+    for (name, text) in files.into_iter().chain([("log4j.properties", LOG.to_owned())]) {
         let path = folder.join(name);
         fs::write(&path, text).map_err(YarnError::io("cannot write", &path))?;
     }
@@ -96,16 +112,9 @@ fn yarn(data: &str, classpath: String, host: &str, port: u16) -> Vec<Property> {
         ("yarn.nm.liveness-monitor.expiry-interval-ms", "60000".into()),
         ("yarn.am.liveness-monitor.expiry-interval-ms", "60000".into()),
         ("yarn.nodemanager.aux-services", "mapreduce_shuffle".into()),
-        // The NodeManager ends a container that uses too much memory, before the kernel ends one
-        // of its choice. Virtual memory says nothing about Java.
-        ("yarn.nodemanager.resource.memory.enforced", "false".into()),
-        ("yarn.nodemanager.vmem-check-enabled", "false".into()),
-        (
-            "yarn.nodemanager.disk-health-checker.max-disk-utilization-per-disk-percentage",
-            "99".into(),
-        ),
     ];
-    addresses.chain(others).chain(SCHEDULER.map(|(name, value)| (name, value.into()))).collect()
+    let fixed = NODE_MANAGER.into_iter().chain(SCHEDULER).map(|(name, value)| (name, value.into()));
+    addresses.chain(others).chain(fixed).collect()
 }
 
 fn mapreduce(data: &str, jars: &str) -> Vec<Property> {
@@ -120,22 +129,12 @@ fn mapreduce(data: &str, jars: &str) -> Vec<Property> {
     ]
 }
 
-fn xml(properties: &[Property]) -> String {
-    let property = |(name, value): &Property| {
-        let value = value.replace('&', "&amp;").replace('<', "&lt;");
-        format!("<property><name>{name}</name><value>{value}</value></property>\n")
-    };
-    let properties: String = properties.iter().map(property).collect();
-    format!("<?xml version=\"1.0\"?>\n<configuration>\n{properties}</configuration>\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn values_are_escaped_and_ports_consecutive() {
-        assert!(xml(&[("a", "x&<y".into())]).contains("<value>x&amp;&lt;y</value>"));
+    fn ports_are_consecutive() {
         let properties = yarn("/d", "/c".into(), "127.0.0.1", 8088);
         let value = |name| properties.iter().find(|(n, _)| *n == name).map(|(_, v)| v.as_str());
         assert_eq!(value("yarn.resourcemanager.webapp.address"), Some("127.0.0.1:8088"));

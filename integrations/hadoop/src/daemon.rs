@@ -7,6 +7,7 @@ use headroom_proto::v1::{Command, Resources, TaskInfo};
 use uuid::Uuid;
 
 use crate::capacity::Capacity;
+use crate::manager::YarnNode;
 use crate::size::Size;
 
 /// Hadoop's daemons serve this machine alone.
@@ -15,6 +16,8 @@ const MANAGER: &str = "resourcemanager-";
 const NODE: &str = "nodemanager-";
 /// Ports of NodeManagers, below those that the kernel and Headroom give to others.
 const NODE_PORTS: Range<u16> = 20_000..31_000;
+/// The same on other machines, where nobody can check that a port is free: below those that Headroom gives to jobs.
+const JOINED_PORTS: Range<u16> = 10_000..20_000;
 /// Java 17 refuses what Hadoop's libraries do, without this.
 const JAVA: &str =
     "exec \"$JAVA_HOME/bin/java\" --add-opens=java.base/java.lang=ALL-UNNAMED -Xmx256m";
@@ -28,9 +31,25 @@ pub(crate) enum Daemon {
     Manager,
     /// A NodeManager with its port, by which the ResourceManager knows it.
     Node(u16),
+    /// A NodeManager in a team's YARN.
+    Joined(NodePorts),
 }
 
-/// What all daemons of one YARN share.
+/// Two random ports tell a NodeManager from all others of a team, whichever name Hadoop finds for its host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NodePorts {
+    pub(crate) rpc: u16,
+    pub(crate) web: u16,
+}
+
+impl NodePorts {
+    /// If one is taken, the NodeManager fails, and the next one has others.
+    pub(crate) fn random() -> Self {
+        NodePorts { rpc: random_port(JOINED_PORTS), web: random_port(JOINED_PORTS) }
+    }
+}
+
+/// What all daemons of a YARN on one machine share.
 #[derive(Debug, Clone)]
 pub(crate) struct Environment {
     pub(crate) java: String,
@@ -43,33 +62,48 @@ impl Daemon {
         if task_id.starts_with(MANAGER) {
             return Some(Daemon::Manager);
         }
-        let (port, _) = task_id.strip_prefix(NODE)?.split_once('-')?;
-        port.parse().ok().map(Daemon::Node)
-    }
-
-    /// A NodeManager that takes the place of a dead one, or has a port that is free on this machine.
-    pub(crate) fn new_node(dead: &[u16]) -> Daemon {
-        if let Some(port) = dead.iter().find(|port| is_free(**port)) {
-            return Daemon::Node(*port);
-        }
-        let start = NODE_PORTS.start + (Uuid::new_v4().as_u128() % NODE_PORTS.len() as u128) as u16;
-        let mut ports = (start..NODE_PORTS.end).chain(NODE_PORTS.start..start);
-        Daemon::Node(ports.find(|port| is_free(*port)).unwrap_or(start))
-    }
-
-    pub(crate) fn task(self, environment: &Environment, size: Size) -> TaskInfo {
-        let (name, arguments) = match self {
-            Daemon::Manager => {
-                (MANAGER.to_owned(), format!("{PACKAGE}.resourcemanager.ResourceManager"))
+        let parts: Vec<_> = task_id.strip_prefix(NODE)?.split('-').collect();
+        match parts[..] {
+            [port, _] => port.parse().ok().map(Daemon::Node),
+            [rpc, web, _] => {
+                Some(Daemon::Joined(NodePorts { rpc: rpc.parse().ok()?, web: web.parse().ok()? }))
             }
-            Daemon::Node(port) => (format!("{NODE}{port}-"), node_arguments(port, size)),
+            _ => None,
+        }
+    }
+
+    /// Whether this is the NodeManager that the ResourceManager lists, and counts on.
+    pub(crate) fn is(self, node: &YarnNode) -> bool {
+        match self {
+            _ if node.is_gone() => false,
+            Daemon::Manager => false,
+            Daemon::Node(port) => node.port() == Some(port),
+            Daemon::Joined(ports) => {
+                node.port() == Some(ports.rpc) && node.web_port() == Some(ports.web)
+            }
+        }
+    }
+
+    pub(crate) fn task_with(
+        self,
+        shell: String,
+        variables: &[(&str, String)],
+        user: &str,
+        size: Size,
+    ) -> TaskInfo {
+        let name = match self {
+            Daemon::Manager => MANAGER.to_owned(),
+            Daemon::Node(port) => format!("{NODE}{port}-"),
+            Daemon::Joined(NodePorts { rpc, web }) => format!("{NODE}{rpc}-{web}-"),
         };
         let unique = &Uuid::new_v4().simple().to_string()[..6];
-        let variables = [("JAVA_HOME", &environment.java), ("CLASSPATH", &environment.classpath)];
         let command = Command {
-            shell: format!("{JAVA} {arguments}"),
-            environment: variables.map(|(name, value)| (name.into(), value.clone())).into(),
-            user: environment.user.clone(),
+            shell,
+            environment: variables
+                .iter()
+                .map(|(name, value)| ((*name).into(), value.clone()))
+                .collect(),
+            user: user.into(),
             ..Command::default()
         };
         let resources = Resources {
@@ -87,26 +121,55 @@ impl Daemon {
     }
 }
 
+impl Environment {
+    pub(crate) fn manager(&self, size: Size) -> TaskInfo {
+        self.task(Daemon::Manager, "resourcemanager.ResourceManager", size)
+    }
+
+    pub(crate) fn node(&self, port: u16, size: Size) -> TaskInfo {
+        let arguments = format!("nodemanager.NodeManager{}", node_properties(HOST, port, 0, size));
+        self.task(Daemon::Node(port), &arguments, size)
+    }
+
+    fn task(&self, daemon: Daemon, arguments: &str, size: Size) -> TaskInfo {
+        let variables = [("JAVA_HOME", self.java.clone()), ("CLASSPATH", self.classpath.clone())];
+        daemon.task_with(format!("{JAVA} {PACKAGE}.{arguments}"), &variables, &self.user, size)
+    }
+}
+
+/// The port of a dead NodeManager, so that the next one takes its place, or one that is free on this machine.
+pub(crate) fn node_port(dead: &[u16]) -> u16 {
+    if let Some(port) = dead.iter().find(|port| is_free(**port)) {
+        return *port;
+    }
+    let start = random_port(NODE_PORTS);
+    let mut ports = (start..NODE_PORTS.end).chain(NODE_PORTS.start..start);
+    ports.find(|port| is_free(*port)).unwrap_or(start)
+}
+
+fn random_port(range: Range<u16>) -> u16 {
+    range.start + (Uuid::new_v4().as_u128() % range.len() as u128) as u16
+}
+
 /// Whether a daemon could listen on the port.
 pub(crate) fn is_free(port: u16) -> bool {
     TcpListener::bind((HOST, port)).is_ok()
 }
 
-/// All ports but one are the kernel's choice: the ResourceManager learns them.
-fn node_arguments(port: u16, size: Size) -> String {
+/// A NodeManager's arguments, for a shell. A port of 0 is the kernel's choice: those who need it learn it.
+pub(crate) fn node_properties(host: &str, port: u16, web_port: u16, size: Size) -> String {
     let capacity = Capacity::of(size);
     let properties = [
-        ("yarn.nodemanager.address", format!("{HOST}:{port}")),
-        ("yarn.nodemanager.localizer.address", format!("{HOST}:0")),
-        ("yarn.nodemanager.webapp.address", format!("{HOST}:0")),
+        ("yarn.nodemanager.address", format!("{host}:{port}")),
+        ("yarn.nodemanager.localizer.address", format!("{host}:0")),
+        ("yarn.nodemanager.webapp.address", format!("{host}:{web_port}")),
         ("mapreduce.shuffle.port", "0".into()),
         ("yarn.nodemanager.local-dirs", "\"$MESOS_SANDBOX/local\"".into()),
         ("yarn.nodemanager.log-dirs", "\"$MESOS_SANDBOX/logs\"".into()),
         ("yarn.nodemanager.resource.memory-mb", capacity.memory_mib.to_string()),
         ("yarn.nodemanager.resource.cpu-vcores", capacity.virtual_cores.to_string()),
     ];
-    let properties = properties.map(|(name, value)| format!(" -D {name}={value}"));
-    format!("{PACKAGE}.nodemanager.NodeManager{}", properties.concat())
+    properties.map(|(name, value)| format!(" -D {name}={value}")).concat()
 }
 
 #[cfg(test)]
@@ -115,11 +178,11 @@ mod tests {
 
     #[test]
     fn a_task_is_known_by_its_name() {
-        let text = |name: &str| name.to_owned();
-        let environment = Environment { java: text("/j"), classpath: text("/c"), user: text("a") };
         let size = Size { cpus: 1.0, memory_mib: 2048 };
-        for daemon in [Daemon::Manager, Daemon::new_node(&[])] {
-            let task = daemon.task(&environment, size);
+        for daemon in
+            [Daemon::Manager, Daemon::Node(node_port(&[])), Daemon::Joined(NodePorts::random())]
+        {
+            let task = daemon.task_with(String::new(), &[], "a", size);
             assert_eq!(Daemon::of(&task.task_id), Some(daemon));
         }
         assert_eq!(Daemon::of("nodemanager-x"), None);
@@ -127,12 +190,24 @@ mod tests {
     }
 
     #[test]
+    fn a_team_s_node_manager_with_the_same_port_is_not_ours() {
+        let listed = |web: &str| YarnNode {
+            id: "a:10001".into(),
+            web_address: web.into(),
+            ..YarnNode::default()
+        };
+        let ours = Daemon::Joined(NodePorts { rpc: 10_001, web: 10_002 });
+        assert!(ours.is(&listed("a:10002")));
+        assert!(!ours.is(&listed("a:8042")));
+    }
+
+    #[test]
     fn a_taken_port_is_found() {
         let listener = TcpListener::bind((HOST, 0)).expect("a port");
         let port = listener.local_addr().expect("an address").port();
         assert!(!is_free(port));
-        assert_ne!(Daemon::new_node(&[port]), Daemon::Node(port));
+        assert_ne!(node_port(&[port]), port);
         drop(listener);
-        assert_eq!(Daemon::new_node(&[port]), Daemon::Node(port));
+        assert_eq!(node_port(&[port]), port);
     }
 }

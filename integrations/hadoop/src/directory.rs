@@ -9,6 +9,9 @@ use crate::error::YarnError;
 use crate::running::Running;
 use crate::versions::HADOOP;
 
+/// The folder that NodeManagers on other machines get. `joined/start.sh` has its name too.
+pub(crate) const NODE_CONFIGURATION: &str = "headroom-node-conf";
+
 /// All daemons and jobs of one YARN use it.
 #[derive(Debug, Clone)]
 pub struct Directory {
@@ -19,6 +22,14 @@ impl Directory {
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
         Directory { root }
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    pub(crate) fn node_configuration(&self) -> PathBuf {
+        self.root.join(NODE_CONFIGURATION)
     }
 
     /// The fetched jars.
@@ -77,18 +88,20 @@ impl Directory {
         fs::rename(&new, &path).map_err(YarnError::io("cannot write", &path))
     }
 
-    /// Removes everything but the fetched jars.
-    ///
-    /// # Errors
-    /// A file cannot be removed.
-    pub fn clear(&self) -> Result<(), YarnError> {
+    /// Removes what this YARN has written, except the fetched jars.
+    pub(crate) fn clear(&self, running: &Running) -> Result<(), YarnError> {
         let gone = |path: &Path, removed: io::Result<()>| match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(YarnError::io("cannot remove", path)(error))
             }
             _ => Ok(()),
         };
-        for folder in [self.data(), self.configuration()] {
+        // A `conf` or `data` that is here may be the team's own.
+        let folders = match running.team {
+            Some(_) => vec![self.node_configuration()],
+            None => vec![self.data(), self.configuration()],
+        };
+        for folder in folders {
             gone(&folder, fs::remove_dir_all(&folder))?;
         }
         gone(&self.running_file(), fs::remove_file(self.running_file()))
@@ -114,11 +127,11 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         let directory = Directory::new(root.path().into());
         assert!(matches!(directory.running(), Err(YarnError::NotRunning { .. })));
-        let (url, classpath) = ("http://127.0.0.1:8088".into(), "/conf:/jars/*".into());
-        let running = Running { framework_id: "f".into(), url, java: "/java".into(), classpath };
+        let running =
+            Running { framework_id: "f".into(), java: "/java".into(), ..Running::default() };
         directory.save(&running).expect("saved");
         assert_eq!(directory.running().expect("running"), running);
-        directory.clear().expect("cleared");
+        directory.clear(&running).expect("cleared");
         assert!(directory.running().is_err());
     }
 }

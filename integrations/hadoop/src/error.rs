@@ -1,10 +1,12 @@
 //! Errors of YARN on Headroom. Each names the next step.
 
+use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
 use headroom_client::ClientError;
 
+use crate::team::TeamError;
 use crate::versions::{HADOOP, JAVA};
 
 /// The reason why YARN does not run.
@@ -12,6 +14,29 @@ use crate::versions::{HADOOP, JAVA};
 pub enum YarnError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Team(#[from] TeamError),
+    #[error(transparent)]
+    Store(Box<dyn Error + Send + Sync>),
+    #[error(
+        "YARN without Kerberos trusts whoever reaches it: they could run programs as you on the lent \
+         nodes, and read what your containers keep there"
+    )]
+    Unauthenticated,
+    #[error("no active ResourceManager answers: {0}")]
+    ManagerAway(String),
+    #[error("the ResourceManager has been away for more than {seconds} s: {why}")]
+    ManagerStaysAway { seconds: u64, why: String },
+    #[error("{times} NodeManagers in a row failed to start, the last one on {hostname}: {why}")]
+    NodeManagerFails { times: u32, task: String, hostname: String, why: String },
+    #[error(
+        "cannot sign off {node_id} at {tracker}, so its containers run again only when it expires: {source}"
+    )]
+    SignOff { node_id: String, tracker: String, source: io::Error },
+    #[error("another YARN, at {url}, runs from {}", directory.display())]
+    AnotherRuns { directory: PathBuf, url: String },
+    #[error("Headroom has no Hadoop here to submit jobs to the YARN of {}", configuration.display())]
+    NoClient { configuration: PathBuf },
     #[error("there is no Java here: {program} cannot be run ({source})")]
     NoJava { program: String, source: io::Error },
     #[error("Hadoop needs Java {} to {}, and {program} is {found}", JAVA.start(), JAVA.end())]
@@ -83,7 +108,34 @@ impl YarnError {
                 return Some(format!("`headroom logs {task} --stderr` says why"));
             }
             YarnError::StillRuns { .. } => "`headroom why` and `headroom status` say more",
-            YarnError::Client(_) | YarnError::Rest(_) | YarnError::Io { .. } => return None,
+            YarnError::Team(TeamError::NoYarnSite { .. }) => {
+                "name your Hadoop's configuration folder, as in HADOOP_CONF_DIR"
+            }
+            YarnError::Team(TeamError::NoAddress { .. } | TeamError::BadAddress { .. }) => {
+                "set it to the name by which the nodes reach the ResourceManager"
+            }
+            YarnError::Team(TeamError::Unsupported { .. }) => {
+                "without --join, `headroom yarn up` runs a YARN of your own"
+            }
+            YarnError::Unauthenticated => {
+                "add --allow-unauthenticated if only people whom you trust reach the ResourceManager and the nodes"
+            }
+            YarnError::ManagerAway(_) | YarnError::ManagerStaysAway { .. } => {
+                "check that it runs and that this machine reaches it, and repeat the command"
+            }
+            YarnError::NodeManagerFails { task, .. } => {
+                return Some(format!("`headroom logs {task} --stderr` has its log"));
+            }
+            YarnError::AnotherRuns { .. } => {
+                "repeat the command that started it, stop it with `headroom yarn down`, or name another --dir"
+            }
+            YarnError::NoClient { .. } => "use your own `hadoop jar`",
+            YarnError::Team(TeamError::Site(_))
+            | YarnError::Store(_)
+            | YarnError::SignOff { .. }
+            | YarnError::Client(_)
+            | YarnError::Rest(_)
+            | YarnError::Io { .. } => return None,
         };
         Some(step.into())
     }

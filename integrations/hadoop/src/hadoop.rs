@@ -17,7 +17,7 @@ const NEEDED: [&str; 5] = [
     "hadoop-mapreduce-client-shuffle",
 ];
 /// Folders with jars: the home itself if it was fetched, or those of a distribution.
-const FOLDERS: [&str; 10] = [
+pub(crate) const FOLDERS: [&str; 10] = [
     "",
     "share/hadoop/common",
     "share/hadoop/common/lib",

@@ -1,5 +1,6 @@
-//! Hadoop YARN as an ordinary framework: one ResourceManager task, and NodeManager tasks sized by
-//! offers. `scaling` and `resizing` decide; the other modules do what they say.
+//! Hadoop YARN as an ordinary framework, with NodeManager tasks that are sized by offers. They run beside a
+//! ResourceManager task (`one_machine`), or on many nodes for a team's own ResourceManager (`joined`). `scaling` and
+//! `resizing` decide; the other modules do what they say.
 #![forbid(unsafe_code)]
 
 mod capacity;
@@ -8,18 +9,25 @@ mod daemon;
 mod directory;
 mod download;
 mod error;
+mod form;
 mod hadoop;
 mod java;
+mod joined;
 mod manager;
 mod notice;
+mod one_machine;
 mod resizing;
 mod running;
 mod scaling;
 mod scheduler;
 mod settings;
 mod shortage;
+mod sign_off;
+mod site;
 mod size;
+mod spell;
 mod status;
+mod team;
 mod up;
 mod versions;
 mod view;
@@ -27,7 +35,9 @@ mod view;
 pub use directory::Directory;
 pub use error::YarnError;
 pub use notice::Notice;
-pub use running::Running;
-pub use settings::Settings;
+pub use running::{JoinedTeam, Running};
+pub use settings::{Join, Machine, NodeFiles, Settings, Store};
+pub use site::SiteError;
 pub use status::{Applications, NodeStatus, Status, YarnStatus, down, status};
-pub use up::up;
+pub use team::{ManagerAddress, Team, TeamError};
+pub use up::{join, up};

@@ -1,5 +1,7 @@
 //! The ResourceManager's REST interface.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -8,13 +10,22 @@ use tokio::task::spawn_blocking;
 
 use crate::capacity::{Capacity, Resize};
 use crate::error::YarnError;
+use crate::sign_off::sign_off;
+use crate::team::ManagerAddress;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// States in which a NodeManager has signed off, is shut out, or counts as dead.
+const GONE: [&str; 4] = ["SHUTDOWN", "DECOMMISSIONED", "LOST", "REBOOTED"];
 
 /// A client of the ResourceManager.
 #[derive(Debug, Clone)]
 pub(crate) struct Manager {
-    url: String,
+    /// Several with high availability.
+    addresses: Vec<ManagerAddress>,
+    /// The position of the one that has answered last.
+    active: Arc<AtomicUsize>,
+    /// Who calls. Empty: nobody in particular.
+    user: String,
     http: ureq::Agent,
 }
 
@@ -29,6 +40,8 @@ pub(crate) struct Metrics {
     #[serde(rename = "pendingMB")]
     pub(crate) pending_mib: u64,
     pub(crate) pending_virtual_cores: u64,
+    #[serde(rename = "availableMB")]
+    pub(crate) available_mib: i64,
 }
 
 /// A NodeManager, as the ResourceManager sees it.
@@ -37,6 +50,9 @@ pub(crate) struct Metrics {
 pub(crate) struct YarnNode {
     /// HOST:PORT
     pub(crate) id: String,
+    /// HOST:PORT of its own REST API.
+    #[serde(default, rename = "nodeHTTPAddress")]
+    pub(crate) web_address: String,
     /// RUNNING, or why it gets no containers.
     pub(crate) state: String,
     /// Why it is UNHEALTHY.
@@ -57,6 +73,14 @@ impl YarnNode {
         self.id.rsplit_once(':')?.1.parse().ok()
     }
 
+    pub(crate) fn web_port(&self) -> Option<u16> {
+        self.web_address.rsplit_once(':')?.1.parse().ok()
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        GONE.contains(&self.state.as_str())
+    }
+
     /// What it gives to containers now.
     pub(crate) fn capacity(&self) -> Capacity {
         Capacity {
@@ -68,9 +92,27 @@ impl YarnNode {
 
 impl Manager {
     pub(crate) fn new(url: &str) -> Self {
-        // It is on this machine, where no proxy leads.
-        let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None);
-        Manager { url: url.into(), http: config.build().new_agent() }
+        let web = url.trim_start_matches("http://").into();
+        Self::of_team(vec![ManagerAddress { web, tracker: String::new() }], "")
+    }
+
+    pub(crate) fn of_team(addresses: Vec<ManagerAddress>, user: &str) -> Self {
+        // Hadoop's own clients use no proxy either. A standby redirects to the active one, which is asked in its turn.
+        let config = ureq::Agent::config_builder()
+            .timeout_global(Some(TIMEOUT))
+            .proxy(None)
+            .max_redirects(0);
+        Manager {
+            addresses,
+            active: Arc::default(),
+            user: user.into(),
+            http: config.build().new_agent(),
+        }
+    }
+
+    /// That of the ResourceManager that has answered last.
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}", self.active().web)
     }
 
     pub(crate) async fn metrics(&self) -> Result<Metrics, YarnError> {
@@ -91,7 +133,7 @@ impl Manager {
     /// Changes how much a NodeManager gives to containers.
     pub(crate) async fn resize(&self, resize: &Resize) -> Result<(), YarnError> {
         let Resize { node_id, capacity, timeout_ms, .. } = resize;
-        let url = format!("{}/ws/v1/cluster/nodes/{node_id}/resource", self.url);
+        let url = self.url_of(&self.active().web, &format!("cluster/nodes/{node_id}/resource"));
         let body = json!({
             "resource": { "memory": capacity.memory_mib, "vCores": capacity.virtual_cores },
             "overCommitTimeout": timeout_ms,
@@ -102,12 +144,71 @@ impl Manager {
         Ok(())
     }
 
-    async fn get(&self, what: &str) -> Result<Value, YarnError> {
-        let (http, url) = (self.http.clone(), format!("{}/ws/v1/cluster/{what}", self.url));
-        let call = move || http.get(url).call()?.body_mut().read_to_string();
-        let text = spawn_blocking(call).await.map_err(unclear)?.map_err(unclear)?;
-        serde_json::from_str(&text).map_err(unclear)
+    /// Reports that a NodeManager is dead. Returns its ID.
+    pub(crate) async fn sign_off(&self, node: &YarnNode) -> Result<String, YarnError> {
+        let tracker = self.active().tracker.clone();
+        let node_id = node.id.clone();
+        let host = node.id.rsplit_once(':').unwrap_or_default().0;
+        match sign_off(&tracker, &self.user, host, node.port().unwrap_or_default()).await {
+            Ok(()) => Ok(node_id),
+            Err(source) => Err(YarnError::SignOff { node_id, tracker, source }),
+        }
     }
+
+    /// Whether an unfinished application has had containers on a NodeManager. None: that does not answer.
+    pub(crate) async fn has_applications(&self, node: &YarnNode) -> Option<bool> {
+        let answer = self.get_from(&node.web_address, "node/apps").await.ok()?;
+        let mut applications = answer.get("apps")?["app"].as_array().into_iter().flatten();
+        Some(applications.any(|application| application["state"] != "FINISHED"))
+    }
+
+    fn active(&self) -> &ManagerAddress {
+        &self.addresses[self.active.load(Ordering::Relaxed)]
+    }
+
+    fn url_of(&self, address: &str, path: &str) -> String {
+        let query = if self.user.is_empty() { "" } else { "?user.name=" };
+        format!("http://{address}/ws/v1/{path}{query}{}", self.user)
+    }
+
+    /// Asks each ResourceManager until one is active.
+    async fn get(&self, what: &str) -> Result<Value, YarnError> {
+        let first = self.active.load(Ordering::Relaxed);
+        let mut problems = Vec::new();
+        for position in (first..self.addresses.len()).chain(0..first) {
+            let address = &self.addresses[position].web;
+            match self.get_from(address, &format!("cluster/{what}")).await {
+                Ok(answer) => {
+                    self.active.store(position, Ordering::Relaxed);
+                    return Ok(answer);
+                }
+                Err(problem) => problems.push(format!("{address} ({problem})")),
+            }
+        }
+        Err(YarnError::ManagerAway(problems.join(", ")))
+    }
+
+    async fn get_from(&self, address: &str, path: &str) -> Result<Value, CallError> {
+        let request =
+            self.http.get(self.url_of(address, path)).header("Accept", "application/json");
+        let text = spawn_blocking(move || request.call()?.body_mut().read_to_string()).await??;
+        serde_json::from_str(&text).map_err(|_| {
+            let is_standby = ["standby RM", "any active RM"].iter().any(|it| text.contains(it));
+            if is_standby { CallError::Standby } else { CallError::NotYarn }
+        })
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error("{}", .0.to_string().trim_start_matches("io: "))]
+    Http(#[from] ureq::Error),
+    #[error(transparent)]
+    Thread(#[from] tokio::task::JoinError),
+    #[error("it is a standby")]
+    Standby,
+    #[error("its answer is not YARN's")]
+    NotYarn,
 }
 
 fn unclear(error: impl std::fmt::Display) -> YarnError {

@@ -12,6 +12,12 @@ pub enum Notice {
     Fetching { version: &'static str, files: usize },
     Launching { task_id: String, hostname: String, cpus: f64, memory_mib: u64, revocable: bool },
     Serving { url: String, configuration: PathBuf },
+    Unauthenticated { url: String, user: String },
+    Joined { task_id: String, node_id: String },
+    SignedOff { node_id: String },
+    ManagerAway { why: String },
+    ManagerBack { url: String },
+    Warning { message: String },
     Waiting { why: String },
     Resizing { task_id: String, memory_mib: u64, virtual_cores: u64 },
     Ending { task_id: String },
@@ -36,6 +42,19 @@ impl fmt::Display for Notice {
                 let configuration = configuration.display();
                 write!(f, "YARN serves on {url}; HADOOP_CONF_DIR={configuration}")
             }
+            Notice::Unauthenticated { url, user } => write!(
+                f,
+                "joining {url}; whoever reaches it can run programs as {user} on the lent nodes"
+            ),
+            Notice::Joined { task_id, node_id } => write!(f, "{task_id} has joined as {node_id}"),
+            Notice::SignedOff { node_id } => {
+                write!(f, "signed off {node_id}; its containers run again elsewhere")
+            }
+            Notice::ManagerAway { why } => {
+                write!(f, "{why}; trying again, and the NodeManagers go on")
+            }
+            Notice::ManagerBack { url } => write!(f, "the ResourceManager answers again at {url}"),
+            Notice::Warning { message } => write!(f, "warning: {message}"),
             Notice::Waiting { why } => write!(f, "waiting: {why}"),
             Notice::Resizing { task_id, memory_mib: 0, .. } => {
                 write!(f, "{task_id} gets no new containers")

@@ -51,7 +51,8 @@ fn missing(agent: &AgentState) -> Size {
 
 fn resize(node: &Node, capacity: Capacity, ends_containers: bool) -> Option<Resize> {
     let yarn = node.yarn.as_ref()?;
-    if yarn.capacity() == capacity {
+    // The ResourceManager sizes a NodeManager that its administrator drains.
+    if yarn.capacity() == capacity || yarn.state == "DECOMMISSIONING" {
         return None;
     }
     // CPUs come back by throttling alone, and memory only with the end of containers.
@@ -78,7 +79,6 @@ mod tests {
             agent_id: "a".into(),
             size: Size { cpus: 2.0, memory_mib: 4096 },
             revocable: true,
-            is_ending: false,
             yarn: Some(YarnNode {
                 id: format!("{name}:1"),
                 used_mib: 3072,
@@ -87,6 +87,7 @@ mod tests {
                 available_virtual_cores: 1,
                 ..YarnNode::default()
             }),
+            ..Node::default()
         })
     }
 

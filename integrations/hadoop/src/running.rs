@@ -6,8 +6,11 @@ use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 
+use crate::manager::Manager;
+use crate::team::ManagerAddress;
+
 /// A YARN that has been started, and not ended since.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Running {
     pub framework_id: String,
     /// The ResourceManager's address, for its page and its REST interface.
@@ -16,9 +19,29 @@ pub struct Running {
     pub java: PathBuf,
     /// For daemons and clients: the configuration, then the jars.
     pub classpath: String,
+    /// Set if the NodeManagers have joined a team's YARN. `java` and `classpath` are empty then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<JoinedTeam>,
+}
+
+/// The YARN that NodeManagers have joined.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinedTeam {
+    /// The team's own folder.
+    pub configuration: PathBuf,
+    pub managers: Vec<ManagerAddress>,
+    /// The user of the NodeManagers.
+    pub user: String,
 }
 
 impl Running {
+    pub(crate) fn manager(&self) -> Manager {
+        match &self.team {
+            Some(team) => Manager::of_team(team.managers.clone(), &team.user),
+            None => Manager::new(&self.url),
+        }
+    }
+
     /// The command that runs a jar with this YARN, as `hadoop jar` does.
     #[must_use]
     pub fn jar(&self, jar: &Path) -> Command {
@@ -59,10 +82,8 @@ mod tests {
             fs::write(root.path().join(name), "").expect("a file");
         }
         let running = Running {
-            framework_id: String::new(),
-            url: String::new(),
-            java: PathBuf::new(),
             classpath: format!("/conf:{}/*", root.path().display()),
+            ..Running::default()
         };
         assert_eq!(running.find(Path::new("examples")), jar);
         assert_eq!(running.find(Path::new("examples-3.4.2.jar")), jar);

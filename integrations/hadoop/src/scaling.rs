@@ -12,11 +12,11 @@ use crate::view::{Node, View};
 /// Measured: 280 MiB after some jobs.
 const MANAGER: Size = Size { cpus: 0.3, memory_mib: 512 };
 /// Room for an application's master and two containers.
-const SMALLEST_NODE: Size = Size { cpus: 0.5, memory_mib: 2048 };
+pub(crate) const SMALLEST_NODE: Size = Size { cpus: 0.5, memory_mib: 2048 };
 /// Containers that wait for longer do not fit on any node.
-const LONG_PENDING: Duration = Duration::from_secs(10);
+pub(crate) const LONG_PENDING: Duration = Duration::from_secs(10);
 /// After this time without applications, one NodeManager is enough.
-const LONG_IDLE: Duration = Duration::from_secs(60);
+pub(crate) const LONG_IDLE: Duration = Duration::from_secs(60);
 
 /// A daemon that YARN needs.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -50,7 +50,7 @@ pub(crate) fn demand(view: &View, lent: bool, memory_mib: u64) -> Option<Demand>
 }
 
 /// A NodeManager with room for all that is pending.
-fn pending_size(metrics: Metrics) -> Size {
+pub(crate) fn pending_size(metrics: Metrics) -> Size {
     Size {
         cpus: metrics.pending_virtual_cores as f64 / VIRTUAL_CORES_PER_CPU,
         memory_mib: metrics.pending_mib + OVERHEAD_MIB,
@@ -78,11 +78,19 @@ pub(crate) fn choose<'a>(
     hostname: &str,
 ) -> Option<(&'a Offer, Size)> {
     let here = offers.iter().filter(|offer| offer.hostname == hostname);
-    let fitting = here.filter(|offer| offer.revocable == demand.revocable).filter_map(|offer| {
+    fitting(demand, here)
+        .max_by(|(_, a), (_, b)| a.memory_mib.cmp(&b.memory_mib).then(a.cpus.total_cmp(&b.cpus)))
+}
+
+/// The offers that have enough, and what to take of each.
+pub(crate) fn fitting<'a>(
+    demand: Demand,
+    offers: impl Iterator<Item = &'a Offer>,
+) -> impl Iterator<Item = (&'a Offer, Size)> {
+    offers.filter(move |offer| offer.revocable == demand.revocable).filter_map(move |offer| {
         let offered = Size::of(offer.resources.as_ref());
         demand.least.fits_into(offered).then(|| (offer, offered.at_most(demand.most)))
-    });
-    fitting.max_by(|(_, a), (_, b)| a.memory_mib.cmp(&b.memory_mib).then(a.cpus.total_cmp(&b.cpus)))
+    })
 }
 
 #[cfg(test)]
@@ -94,14 +102,7 @@ mod tests {
 
     fn node(available_mib: i64) -> Node {
         let yarn = YarnNode { available_mib, available_virtual_cores: 2, ..YarnNode::default() };
-        Node {
-            task_id: "nodemanager-1".into(),
-            agent_id: "a".into(),
-            size: SMALLEST_NODE,
-            revocable: false,
-            is_ending: false,
-            yarn: Some(yarn),
-        }
+        Node { size: SMALLEST_NODE, yarn: Some(yarn), ..Node::default() }
     }
 
     fn pending(pending_mib: u64) -> Metrics {

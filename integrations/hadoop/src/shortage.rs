@@ -35,6 +35,23 @@ pub(crate) fn explain(
     Ok(format!("{needs}, and {hostname} can lend {lendable} now"))
 }
 
+/// The same for a lent NodeManager that may run on any node.
+pub(crate) fn explain_all(demand: Demand, agents: &[AgentState]) -> Result<String, YarnError> {
+    let most = |agent: &&AgentState| {
+        let total = Size::of(agent.total.as_ref());
+        (
+            demand.least.fits_into(total),
+            agent.lending,
+            Size::of(agent.lendable.as_ref()).memory_mib,
+            total.memory_mib,
+        )
+    };
+    match agents.iter().max_by_key(most) {
+        Some(best) => explain(demand, agents, &best.hostname),
+        None => Ok(format!("a NodeManager needs {}, and the cluster has no node", demand.least)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use headroom_proto::v1::Resources;

@@ -8,6 +8,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 use tonic::Code;
 
+use crate::daemon::Daemon;
 use crate::directory::Directory;
 use crate::error::YarnError;
 use crate::manager::{Manager, Metrics};
@@ -22,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub struct Status {
     pub framework_id: String,
     pub url: String,
+    /// Whether the ResourceManager is a team's own. `applications` are all of that team's then.
+    pub joined: bool,
     /// Null while the ResourceManager does not answer.
     pub applications: Option<Applications>,
     pub nodes: Vec<NodeStatus>,
@@ -39,6 +42,7 @@ pub struct Applications {
 #[derive(Debug, Serialize)]
 pub struct NodeStatus {
     pub task_id: String,
+    pub hostname: String,
     pub revocable: bool,
     pub cpus: f64,
     pub memory_mib: u64,
@@ -65,24 +69,28 @@ pub struct YarnStatus {
 pub async fn status(client: &Client, directory: &Directory) -> Result<Status, YarnError> {
     let running = directory.running()?;
     let cluster = client.cluster(false).await?;
-    let manager = Manager::new(&running.url);
-    let metrics = manager.metrics().await.ok();
-    let nodes = manager.nodes().await.unwrap_or_default();
-    let view = view::of(&cluster, &running.framework_id, metrics, &nodes);
+    let manager = running.manager();
+    let view = view::ask(&cluster, &running.framework_id, &manager).await;
     Ok(Status {
         framework_id: running.framework_id,
-        url: running.url,
-        applications: metrics.map(Applications::from),
+        url: manager.url(),
+        joined: running.team.is_some(),
+        applications: view.metrics.map(Applications::from),
         nodes: view.nodes.into_iter().map(NodeStatus::from).collect(),
     })
 }
 
-/// Ends YARN with all its applications, and waits for the end of its tasks.
+/// Ends YARN with all its applications, and waits for the end of its tasks. Of a team's YARN it ends only our
+/// NodeManagers, whose containers run again elsewhere.
 ///
 /// # Errors
 /// None runs, the allocator refuses, or a task does not end.
 pub async fn down(client: &Client, directory: &Directory) -> Result<(), YarnError> {
-    let framework_id = directory.running()?.framework_id;
+    let running = directory.running()?;
+    let framework_id = running.framework_id.clone();
+    let tasks = client.cluster(false).await?.tasks;
+    let ours = tasks.iter().filter(|task| task.framework_id == framework_id);
+    let daemons: Vec<_> = ours.filter_map(|task| Daemon::of(&task.task_id)).collect();
     let request = TeardownFrameworkRequest { framework_id: framework_id.clone() };
     match client.operator().teardown_framework(request).await {
         // Without this process's knowledge, somebody else has ended it.
@@ -96,13 +104,28 @@ pub async fn down(client: &Client, directory: &Directory) -> Result<(), YarnErro
         let tasks = client.cluster(false).await?.tasks;
         let left = tasks.into_iter().find(|task| task.framework_id == framework_id);
         match left {
-            None => return directory.clear(),
+            None => break,
             Some(task) if began.elapsed() > LONGEST_END => {
                 return Err(YarnError::StillRuns { task: task.task_id });
             }
             Some(_) => sleep(PAUSE).await,
         }
     }
+    directory.clear(&running)?;
+    if running.team.is_some() {
+        sign_off(&running.manager(), &daemons).await?;
+    }
+    Ok(())
+}
+
+/// Signs off those NodeManagers that have not done so themselves. A ResourceManager that is away will not hear of them.
+async fn sign_off(manager: &Manager, daemons: &[Daemon]) -> Result<(), YarnError> {
+    for node in manager.nodes().await.unwrap_or_default() {
+        if daemons.iter().any(|daemon| daemon.is(&node)) {
+            manager.sign_off(&node).await?;
+        }
+    }
+    Ok(())
 }
 
 impl From<Metrics> for Applications {
@@ -127,6 +150,7 @@ impl From<Node> for NodeStatus {
         });
         NodeStatus {
             task_id: node.task_id,
+            hostname: node.hostname,
             revocable: node.revocable,
             cpus: node.size.cpus,
             memory_mib: node.size.memory_mib,

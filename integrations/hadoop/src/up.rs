@@ -1,28 +1,25 @@
 //! Starts YARN, or manages the one that a former process has started.
 
-use std::net::ToSocketAddrs as _;
-
 use headroom_client::Client;
 
-use crate::configuration;
-use crate::daemon::{self, HOST};
 use crate::directory::Directory;
-use crate::download;
 use crate::error::YarnError;
-use crate::hadoop::Hadoop;
-use crate::java;
+use crate::joined::{self, Joined};
 use crate::notice::Notice;
+use crate::one_machine::{self, OneMachine};
 use crate::running::Running;
 use crate::scheduler::{Scheduler, is_known};
-use crate::settings::Settings;
+use crate::settings::{Join, Machine, Settings, Store};
+use crate::status::down;
 
-/// Manages YARN until it is ended. If this future is dropped, YARN runs on.
+/// Manages a YARN on this machine until it is ended. If this future is dropped, YARN runs on.
 ///
 /// # Errors
 /// YARN cannot start, or the allocator refuses a call.
 pub async fn up(
     client: &Client,
     settings: &Settings,
+    machine: &Machine,
     say: &dyn Fn(Notice),
 ) -> Result<(), YarnError> {
     let directory = &settings.directory;
@@ -30,16 +27,55 @@ pub async fn up(
     let former = former(client, directory).await?;
     let is_new = former.is_none();
     let running = match former {
+        Some(running) if running.team.is_some() => return Err(another_runs(directory, &running)),
         Some(running) => running,
-        None => prepare(settings, say).await?,
+        None => one_machine::prepare(settings, machine, say).await?,
     };
-    let mut scheduler = Scheduler::new(client, settings, running, say);
+    let form = OneMachine::new(settings, machine, &running, say);
+    let mut scheduler = Scheduler::new(client, settings, form, running.manager(), running, say);
     let ended = scheduler.run().await;
-    if ended.is_err() && is_new && !scheduler.has_served() {
+    if ended.is_err() && is_new && !scheduler.form().has_served() {
         scheduler.framework().teardown().await;
-        directory.clear()?;
+        directory.clear(scheduler.running())?;
     }
     ended
+}
+
+/// Manages NodeManagers for a team's YARN until they are ended. If this future is dropped, they run on.
+///
+/// # Errors
+/// The ResourceManager does not answer, NodeManagers cannot start, or the allocator refuses a call.
+pub async fn join(
+    client: &Client,
+    settings: &Settings,
+    join: &Join<impl Store>,
+    say: &dyn Fn(Notice),
+) -> Result<(), YarnError> {
+    let directory = &settings.directory;
+    let _lock = directory.lock()?;
+    let mut running = joined::running(settings, join);
+    if let Some(former) = former(client, directory).await? {
+        if former.team.as_ref().is_none_or(|team| team.managers != join.team.managers) {
+            return Err(another_runs(directory, &former));
+        }
+        running.framework_id = former.framework_id;
+        directory.save(&running)?;
+    }
+    let form = Joined::new(client, settings, join, say).await?;
+    let manager = form.manager();
+    let mut scheduler = Scheduler::new(client, settings, form, manager, running, say);
+    let ended = scheduler.run().await;
+    // Another process may have taken the framework over, with its tasks.
+    if ended.as_ref().is_err_and(|error| !matches!(error, YarnError::Client(_)))
+        && let Err(error) = down(client, directory).await
+    {
+        say(Notice::Warning { message: error.to_string() });
+    }
+    ended
+}
+
+fn another_runs(directory: &Directory, running: &Running) -> YarnError {
+    YarnError::AnotherRuns { directory: directory.root().into(), url: running.url.clone() }
 }
 
 /// The YARN that a former process has started, unless somebody has ended it since.
@@ -51,28 +87,6 @@ async fn former(client: &Client, directory: &Directory) -> Result<Option<Running
     if is_known(client, &running.framework_id).await? {
         return Ok(Some(running));
     }
-    directory.clear()?;
+    directory.clear(&running)?;
     Ok(None)
-}
-
-/// Finds Java and Hadoop, and writes the configuration.
-async fn prepare(settings: &Settings, say: &dyn Fn(Notice)) -> Result<Running, YarnError> {
-    let (directory, port, hostname) = (&settings.directory, settings.port, &settings.hostname);
-    if (hostname.as_str(), port).to_socket_addrs().is_err() {
-        return Err(YarnError::NoAddress { hostname: hostname.clone() });
-    }
-    let java = java::find()?;
-    let fetched = directory.hadoop();
-    if settings.hadoop_home.is_none() {
-        download::fetch(&fetched, say).await?;
-    }
-    let hadoop = Hadoop::at(settings.hadoop_home.as_ref().unwrap_or(&fetched))?;
-    let ports = configuration::ports(port);
-    if let Some(taken) = ports.clone().find(|port| !daemon::is_free(*port)) {
-        return Err(YarnError::PortTaken { port: taken, first: port, last: *ports.end() });
-    }
-    configuration::write(directory, &hadoop.classpath(","), HOST, port)?;
-    let classpath = format!("{}:{}", directory.configuration().display(), hadoop.classpath(":"));
-    let url = format!("http://{HOST}:{port}");
-    Ok(Running { framework_id: String::new(), url, java, classpath })
 }

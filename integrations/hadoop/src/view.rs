@@ -5,20 +5,19 @@ use std::time::Duration;
 use headroom_proto::v1::{Cluster, Reason, TaskInstance, TaskState, TaskStatus};
 
 use crate::daemon::Daemon;
-use crate::manager::{Metrics, YarnNode};
+use crate::manager::{Manager, Metrics, YarnNode};
 use crate::size::Size;
 
-/// States in which a NodeManager has signed off, or counts as dead.
-const GONE: [&str; 3] = ["SHUTDOWN", "LOST", "REBOOTED"];
-
 /// A NodeManager's task.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Node {
     pub(crate) task_id: String,
     pub(crate) agent_id: String,
+    pub(crate) hostname: String,
     pub(crate) size: Size,
     /// Whether it runs on lent resources.
     pub(crate) revocable: bool,
+    pub(crate) is_running: bool,
     pub(crate) is_ending: bool,
     /// What the ResourceManager says of it; none before it has registered.
     pub(crate) yarn: Option<YarnNode>,
@@ -31,9 +30,11 @@ pub(crate) struct View {
     pub(crate) has_manager: bool,
     /// None until the ResourceManager answers.
     pub(crate) metrics: Option<Metrics>,
+    /// Why it does not.
+    pub(crate) problem: Option<String>,
     /// Sorted by age, the oldest first.
     pub(crate) nodes: Vec<Node>,
-    /// Ports of NodeManagers that have died, as long as the ResourceManager counts on them.
+    /// Ports of NodeManagers that have died, as long as the ResourceManager counts on them. Only on one machine.
     pub(crate) dead: Vec<u16>,
     /// How long containers have been pending without a break.
     pub(crate) pending_for: Duration,
@@ -41,31 +42,36 @@ pub(crate) struct View {
     pub(crate) idle_for: Duration,
 }
 
-pub(crate) fn of(
-    cluster: &Cluster,
-    framework_id: &str,
-    metrics: Option<Metrics>,
-    yarn: &[YarnNode],
-) -> View {
+/// Asks the ResourceManager for its part.
+pub(crate) async fn ask(cluster: &Cluster, framework_id: &str, manager: &Manager) -> View {
+    let answers = match manager.metrics().await {
+        Ok(metrics) => manager.nodes().await.map(|nodes| (metrics, nodes)),
+        Err(error) => Err(error),
+    };
+    match answers {
+        Ok((metrics, nodes)) => of(cluster, framework_id, Some(metrics), &nodes),
+        Err(error) => {
+            View { problem: Some(error.to_string()), ..of(cluster, framework_id, None, &[]) }
+        }
+    }
+}
+
+fn of(cluster: &Cluster, framework_id: &str, metrics: Option<Metrics>, yarn: &[YarnNode]) -> View {
     let is_ours = |task: &&TaskInstance| task.framework_id == framework_id && is_live(task.state());
     let mut tasks: Vec<_> = cluster.tasks.iter().filter(is_ours).collect();
     tasks.sort_by(|a, b| b.age_ms.cmp(&a.age_ms).then(a.task_id.cmp(&b.task_id)));
-    let daemon = |task: &&TaskInstance| Daemon::of(&task.task_id);
-    let has_manager = tasks.iter().any(|task| daemon(task) == Some(Daemon::Manager));
-    let ports = tasks.into_iter().filter_map(|task| match daemon(&task)? {
-        Daemon::Node(port) => Some((port, task)),
-        Daemon::Manager => None,
-    });
-    let ports: Vec<_> = ports.collect();
-    let registered: Vec<_> = yarn.iter().filter(|node| !GONE.contains(&&*node.state)).collect();
-    let find = |port| registered.iter().find(|node| node.port() == Some(port));
-    let nodes = ports.iter().map(|(port, task)| node(task, find(*port).copied().cloned()));
-    let is_dead = |port: &u16| ports.iter().all(|(live, _)| live != port);
+    let daemons = tasks.into_iter().filter_map(|task| Some((Daemon::of(&task.task_id)?, task)));
+    let (managers, nodes): (Vec<_>, Vec<_>) =
+        daemons.partition(|(daemon, _)| *daemon == Daemon::Manager);
+    let find = |daemon: Daemon| yarn.iter().find(|listed| daemon.is(listed)).cloned();
+    let is_dead = |listed: &&YarnNode| {
+        !listed.is_gone() && !nodes.iter().any(|(daemon, _)| daemon.is(listed))
+    };
     View {
-        has_manager,
+        has_manager: !managers.is_empty(),
         metrics,
-        nodes: nodes.collect(),
-        dead: registered.iter().filter_map(|node| node.port()).filter(is_dead).collect(),
+        nodes: nodes.iter().map(|(daemon, task)| node(task, find(*daemon))).collect(),
+        dead: yarn.iter().filter(is_dead).filter_map(YarnNode::port).collect(),
         ..View::default()
     }
 }
@@ -74,8 +80,10 @@ fn node(task: &TaskInstance, yarn: Option<YarnNode>) -> Node {
     Node {
         task_id: task.task_id.clone(),
         agent_id: task.agent_id.clone(),
+        hostname: task.hostname.clone(),
         size: Size::of(task.resources.as_ref()),
         revocable: task.revocable,
+        is_running: task.state() == TaskState::Running,
         is_ending: task.state() == TaskState::Killing,
         yarn,
     }
@@ -91,6 +99,13 @@ pub(crate) fn is_live(state: TaskState) -> bool {
             | TaskState::Killing
             | TaskState::Unreachable
     )
+}
+
+/// Whether a task has exited or could not start, as opposed to being killed, preempted or lost.
+pub(crate) fn is_own_failure(status: &TaskStatus) -> bool {
+    let is_own =
+        matches!(status.state(), TaskState::Failed | TaskState::Finished | TaskState::Error);
+    is_own && !matches!(status.reason(), Reason::Preempted | Reason::InvalidOffers)
 }
 
 /// Why a task has ended.

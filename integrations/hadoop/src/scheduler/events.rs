@@ -10,12 +10,13 @@ use tokio::time::{sleep, sleep_until};
 
 use super::Scheduler;
 use crate::error::YarnError;
+use crate::form::Form;
 use crate::notice::Notice;
 
 /// Pause between two looks at YARN's state. The scheduler handles offers when they arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-impl scheduler::Scheduler for Scheduler<'_> {
+impl<F: Form> scheduler::Scheduler for Scheduler<'_, F> {
     type End = Infallible;
     type Error = YarnError;
     type Wake = ();
