@@ -25,6 +25,7 @@ mod small_disk;
 mod small_ensemble;
 mod spark;
 mod spark_user;
+mod team_hadoop;
 mod yarn;
 mod zookeeper;
 
@@ -56,6 +57,7 @@ pub use small_disk::SmallDisk;
 pub use small_ensemble::SmallEnsemble;
 pub use spark::Spark;
 pub use spark_user::SparkUser;
+pub use team_hadoop::TeamHadoop;
 pub use wait::{LONG, wait_for, wait_or, wait_until};
 pub use workspace::Workspace;
 pub use yarn::{Yarn, has_spark, parts, succeeded};

@@ -1,6 +1,8 @@
 //! Hadoop YARN on Headroom, with unmodified Hadoop from Maven Central. `cargo xtask test yarn` runs
 //! these tests, one after the other.
 
+mod joined;
+
 use std::{collections::BTreeMap, fs, path::Path};
 
 use headroom_tests::{Done, Settings, Yarn, can_run, has_spark, parts, succeeded};

@@ -96,7 +96,7 @@ pub(crate) const SUITES: &[Suite] = &[
         java::run_speed, &[]),
     suite("flink", "runs Apache Flink 1.13; downloads 530 MB",
         || java::run("flink").map(drop), &[]),
-    suite("yarn", "runs Hadoop's jobs on YARN; downloads 87 MB",
+    suite("yarn", "runs Hadoop's jobs on YARN, and TeraSort on two lent nodes; downloads 200 MB",
         yarn::run, &[MAVEN]),
     suite("mpi-and-ml", "runs LightGBM, XGBoost and an MPI program on gangs",
         ml::run, &[]).alias("ml"),
