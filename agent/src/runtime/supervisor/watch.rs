@@ -234,7 +234,7 @@ impl Watch {
                 && reason.contains("/proc/self/exe")
             {
                 reason.push_str(
-                    "; the image of a Slurm job needs glibc, as Debian's and Ubuntu's have it",
+                    "; the image of a Slurm or Spark job needs glibc, as Debian's and Ubuntu's have it",
                 );
             }
             return;
