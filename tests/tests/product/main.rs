@@ -69,6 +69,7 @@ mod spark_submit;
 mod standbys;
 mod surface;
 mod task_exit;
+mod three_users;
 mod tidy;
 mod top;
 mod unified;

@@ -73,8 +73,11 @@ fn run_submit_with(sparks: &[(&str, &str)], filter: &str) -> Result<()> {
 
 /// `cargo xtask test spark-speed`: `tests/tests/product/spark_speed.rs`.
 pub(super) fn run_speed() -> Result<()> {
-    let variables = [without_plugin("spark4", SPARK_4)?];
-    ignored_tests::run("spark_speed", "", 1, &variables)
+    ignored_tests::run("spark_speed", "", 1, &[install_spark_4()?])
+}
+
+pub(super) fn install_spark_4() -> Result<(&'static str, PathBuf)> {
+    without_plugin("spark4", SPARK_4)
 }
 
 /// Installs a Spark as published. Other suites copy the plug-in into it.

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
 
-use super::{java, mesos, ml, slurm::SCIKIT_LEARN, yarn};
+use super::{java, mesos, ml, python, slurm::SCIKIT_LEARN, yarn};
 use crate::{ignored_tests, install, runner::Options, workspace};
 
 /// `cargo xtask test soak`: `tests/tests/product/soak.rs`.
@@ -23,6 +23,17 @@ pub(super) fn run_soak() -> Result<()> {
 /// `cargo xtask test sharing`: `tests/tests/product/lent_servers/sharing.rs`.
 pub(super) fn run_sharing() -> Result<()> {
     ignored_tests::run("lent_servers", "department_", 1, &[])
+}
+
+/// `cargo xtask test three-users`: `tests/tests/product/three_users.rs`.
+pub(super) fn run_three_users() -> Result<()> {
+    let variables = [
+        java::install_spark_4()?,
+        yarn::install_team_hadoop()?,
+        python::install_pytorch()?,
+        ("HEADROOM_NGINX", install::debian_packages("nginx", &["nginx"])?),
+    ];
+    ignored_tests::run("three_users", "", 1, &variables)
 }
 
 pub(super) fn run() -> Result<()> {

@@ -47,8 +47,11 @@ pub(super) fn run_images() -> Result<()> {
 }
 
 pub(super) fn run_pytorch() -> Result<()> {
-    let prefix = install::conda_package("pytorch", "pytorch-cpu=2.14.1")?;
-    ignored_tests::run(MODULE, "pytorch_", 1, &[("HEADROOM_PYTORCH", prefix)])
+    ignored_tests::run(MODULE, "pytorch_", 1, &[install_pytorch()?])
+}
+
+pub(super) fn install_pytorch() -> Result<Variable> {
+    Ok(("HEADROOM_PYTORCH", install::conda_package("pytorch", "pytorch-cpu=2.14.1")?))
 }
 
 pub(crate) fn make_image() -> Result<Variable> {
