@@ -24,7 +24,7 @@ use crate::{
     sandbox::fetcher::Fetch,
     sys::mutex::lock,
 };
-use await_image::Source;
+use await_image::Stored;
 use headroom_agent_core::{
     disk_space::{MIN_FREE_BYTES, Space},
     failure::{FailureCause, StartFailure},
@@ -252,8 +252,8 @@ impl Pulls {
         notices: &mut Vec<String>,
     ) -> Result<String, Failure> {
         for _ in 0..MAX_STORE_PULLS {
-            let source = self.await_image(spec, image, |it| self.set_progress(key, it), notices);
-            let Source::Store { sha256, access } = source.await? else { break };
+            let stored = self.await_image(spec, image, |it| self.set_progress(key, it), notices);
+            let Some(Stored { sha256, access }) = stored.await? else { break };
             match self.unpack(key, spec, (Origin::Store(sha256), Some(access))).await {
                 Err(failure) if failure.is_store_problem || is_interrupted(&failure) => {}
                 unpacked => return unpacked,

@@ -23,21 +23,21 @@ use tonic::{Code, Status, transport::Channel};
 const REFUSALS: [Code; 4] =
     [Code::Unimplemented, Code::PermissionDenied, Code::NotFound, Code::InvalidArgument];
 
-/// Where the node gets an image.
-pub(super) enum Source {
-    Store { sha256: String, access: StoreAccess },
-    Registry,
+/// An image that the store has.
+pub(super) struct Stored {
+    pub(super) sha256: String,
+    pub(super) access: StoreAccess,
 }
 
 impl Pulls {
-    /// `notices` gets what the task's owner should know.
+    /// `None`: the node has to pull it from its registry. `notices` gets what the task's owner should know.
     pub(super) async fn await_image(
         &self,
         spec: &ContainerSpec,
         image: &ImageSpec,
         progress: impl Fn(wire::PullProgress),
         notices: &mut Vec<String>,
-    ) -> Result<Source, Failure> {
+    ) -> Result<Option<Stored>, Failure> {
         let mut reference = image.reference.clone();
         let mut connection = None;
         let mut first_failure = None;
@@ -56,7 +56,7 @@ impl Pulls {
             let (answer, allocators) = match self.ask(&mut connection, request).await {
                 Ok(answered) => answered,
                 Err(StoreError::Call(status)) if REFUSALS.contains(&status.code()) => {
-                    return Ok(Source::Registry);
+                    return Ok(None);
                 }
                 // That is long enough for a restart or a failover.
                 Err(_)
@@ -65,7 +65,7 @@ impl Pulls {
                     sleep(RETRY).await;
                     continue;
                 }
-                Err(_) => return Ok(Source::Registry),
+                Err(_) => return Ok(None),
             };
             first_failure = None;
             let wire::AwaitImageResponse { sha256, owner_key, state, warning } = answer;
@@ -75,7 +75,7 @@ impl Pulls {
                 Some(State::Copying(copied)) => progress(copied),
                 Some(State::IsStored(_)) => {
                     let access = StoreAccess { allocators, owner_key, ticket: Vec::new() };
-                    return Ok(Source::Store { sha256, access });
+                    return Ok(Some(Stored { sha256, access }));
                 }
                 Some(State::Failure(failure)) if !failure.is_store_problem => {
                     let cause = failure.is_temporary.then_some(FailureCause::InputUnavailable);
@@ -84,9 +84,9 @@ impl Pulls {
                 Some(State::Failure(failure)) => {
                     notices
                         .push(format!("each node pulls the image by itself: {}", failure.problem));
-                    return Ok(Source::Registry);
+                    return Ok(None);
                 }
-                None => return Ok(Source::Registry),
+                None => return Ok(None),
             }
             if sha256_in(&reference).is_none() {
                 reference = format!("{reference}@sha256:{sha256}");

@@ -7,6 +7,7 @@ use crate::runtime::containers::{DRIVER_LIBRARIES, ImageMount};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -45,7 +46,7 @@ struct Mount {
     container_path: PathBuf,
 }
 
-fn failed(path: &Path, problem: impl ToString) -> DriverError {
+fn failed(path: &Path, problem: impl Display) -> DriverError {
     DriverError { path: path.to_owned(), problem: problem.to_string() }
 }
 

@@ -16,6 +16,7 @@ use oci_spec::image::Arch;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     io::{self, BufRead as _, BufReader, Read, Write},
     net::Shutdown,
     os::{fd::OwnedFd, unix::net::UnixStream},
@@ -48,7 +49,7 @@ pub(crate) struct Store {
     pub(crate) relay: OwnedFd,
 }
 
-fn failed(error: impl ToString) -> ImageError {
+fn failed(error: impl Display) -> ImageError {
     ImageError::Store(error.to_string())
 }
 
