@@ -34,7 +34,8 @@ fn the_logs_of_a_service_have_both_streams_of_all_starts() {
     here("$H job run");
     let mut followed = cluster.start(&["job", "logs", "-f", "app"]);
     followed.wait_for_output("app-web-1 | out 1\n", LONG);
-    here("$H exec web touch crash");
+    // The task's exit may kill the command that has caused it.
+    here("$H exec web touch crash || [ $? = 137 ]");
     followed.wait_for_output("app-web-1 | out 2\n", LONG);
     wait_until("it has written both", || followed.err().contains("app-web-1 | err 2\n"));
 
