@@ -99,8 +99,9 @@ pub(crate) async fn describe(
             "--{name} works only for a step; give it and --container-image to an srun inside a batch script"
         )));
     }
-    let (in_place, mounts): (Vec<_>, _) =
-        mounts(options)?.into_iter().partition(|it| it.source == it.target && !it.read_only);
+    let mounts = mounts(options)?;
+    // Agents before 0.11.0 know only `directories`.
+    let in_place = mounts.iter().filter(|it| it.source == it.target && !it.read_only);
     let own = needs.home.iter().chain([&needs.directory]).chain(&needs.output_dirs).cloned();
     let (reference, login) = match is_path(image) {
         true => (store(cluster, image).await?, String::new()),
@@ -109,7 +110,7 @@ pub(crate) async fn describe(
     Ok(SandboxImage {
         reference,
         login,
-        directories: own.chain(in_place.into_iter().map(|it| it.source)).collect(),
+        directories: own.chain(in_place.map(|it| it.source.clone())).collect(),
         mounts,
         replaces_entrypoint: true,
         ..SandboxImage::default()
