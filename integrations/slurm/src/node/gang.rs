@@ -12,6 +12,7 @@
 use super::{
     connection::{self, Accepted, Connection, Message, RETRY},
     job_dir::{Allocation, JobDir, Target},
+    step_server::is_relaying,
 };
 use crate::{
     error::{Error, note},
@@ -227,7 +228,7 @@ pub(super) async fn follow(mut first: Connection, dir: &JobDir) -> io::Result<St
     }
     let deadline = Instant::now() + Duration::from_secs(KILL_WAIT_S);
     while (is_in_grace || !matches!(stop, Stop::Finished))
-        && dir.has_steps()
+        && (dir.has_steps() || is_relaying())
         && Instant::now() < deadline
     {
         sleep(RETRY).await;

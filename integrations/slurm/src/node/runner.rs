@@ -46,6 +46,8 @@ use tokio::{
 
 /// For `srun` to send its input.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// The processes of a task that is killed get their SIGTERM within this time of each other.
+const SIGTERM_SPREAD: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run() -> Result<u8, Error> {
     let variable = |name| {
@@ -245,9 +247,20 @@ async fn supervise(
             () = sleep(limit.tick()) => {}
         }
         // A shell dies by SIGTERM at once, but its steps have their grace period too.
-        if let Some(status) =
-            exit.filter(|_| !(limit.has_expired() || is_requeued) || !dir.has_steps())
-        {
+        let has_sent_sigterm = limit.has_expired() || is_requeued;
+        let is_in_grace = (has_sent_sigterm && dir.has_steps())
+            || ((has_sent_sigterm || is_terminated) && step_server::is_relaying());
+        if let Some(status) = exit.filter(|_| !is_in_grace) {
+            // The supervisor's SIGTERM may reach the script before it reaches this process.
+            if status.signal() == Some(Signal::SIGTERM as i32)
+                && !(has_sent_sigterm || is_terminated)
+                && timeout(SIGTERM_SPREAD, terminate.recv()).await.is_ok()
+            {
+                is_terminated = true;
+                others.expect_loss();
+                report("CANCELLED OR PREEMPTED");
+                continue;
+            }
             return Ok(status);
         }
         if !is_requeued && dir.wants_requeue() {

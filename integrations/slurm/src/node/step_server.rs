@@ -18,7 +18,10 @@ use std::{
     io,
     os::unix::{ffi::OsStrExt as _, process::ExitStatusExt as _},
     process::Stdio,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -30,6 +33,15 @@ use tokio::{
 
 /// The rest of a line is awaited for so long, so that the lines of several nodes stay whole.
 const LINE_TIMEOUT: Duration = Duration::from_millis(200);
+/// For `srun` to take the end of a step's output, and close its connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+static OPEN_RELAYS: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether the output of a task passes through this process. If it exited, the task's next write would fail.
+pub(super) fn is_relaying() -> bool {
+    OPEN_RELAYS.load(Ordering::Relaxed) > 0
+}
 
 pub(super) async fn serve(mut accepted: Accepted, job: Arc<Allocation>, dir: Arc<JobDir>) {
     while let Some((message, mut connection)) = accepted.recv().await {
@@ -52,6 +64,7 @@ pub(super) async fn serve(mut accepted: Accepted, job: Arc<Allocation>, dir: Arc
             job.node,
             directory.get().display()
         );
+        OPEN_RELAYS.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             let code = async { relay(child?, &mut connection).await }.await;
             if let Err(error) = &code {
@@ -60,6 +73,9 @@ pub(super) async fn serve(mut accepted: Accepted, job: Arc<Allocation>, dir: Arc
                     .await;
             }
             connection.send(Message::Exit(code.unwrap_or(exec::NOT_STARTED))).await;
+            let closed = async { while connection.incoming.recv().await.is_some() {} };
+            let _ = timeout(CLOSE_TIMEOUT, closed).await;
+            OPEN_RELAYS.fetch_sub(1, Ordering::Relaxed);
         });
     }
 }

@@ -37,6 +37,30 @@ fn steps_run_on_all_nodes_or_on_those_that_they_name() {
     ann.fails("sbatch -N3 --wrap true", "needs 3 nodes");
 }
 
+#[test]
+fn tasks_keep_their_output_in_the_grace_period_and_no_node_is_blamed() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    let task = r#"name=$1-$SLURM_PROCID; [ -z "$SLURM_RESTART_COUNT" ] || exit 0
+        trap 'trap "" TERM; sleep 2; echo saving $name; sleep 1; touch saved-$name; exit' TERM
+        touch ready-$name; while :; do sleep 0.1; done"#;
+    ann.write_file("task.sh", &format!("{task}\n"));
+    for (name, stop) in [("a", "scancel"), ("b", "scontrol requeue"), ("c", "scancel")] {
+        let id = ann.out(&format!(
+            "sbatch --parsable -N2 --open-mode append -o out --wrap 'srun bash task.sh {name}'"
+        ));
+        ann.until(&format!("ls ready-{name}-0 ready-{name}-1"));
+        ann.out(&format!("{stop} {id}"));
+        ann.until("! squeue -h | grep .");
+        assert_eq!(
+            ann.out(&format!("echo saved-{name}-*; grep -c 'saving {name}' out; rm ready-*")),
+            format!("saved-{name}-0 saved-{name}-1\n2")
+        );
+    }
+    let out = ann.out("cat out");
+    assert!(!out.contains("Node failure") && !out.contains("LOST"), "{out}");
+}
+
 /// Nodes that claim so many CPUs lend most of them, whatever else runs on this machine.
 fn two_nodes(cpus: u32) -> Option<ReferenceCluster> {
     let cluster = ReferenceCluster::with_nodes(&[NodeSize { cpus, memory_gib: 64 }; 2], "")?;
