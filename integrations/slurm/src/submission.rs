@@ -26,6 +26,7 @@ use crate::{
 };
 use headroom_client::Client;
 use headroom_proto::{
+    images::LAST_USED_IMAGE,
     jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, NO_LIMIT_MIB},
     v1::{
         self, Command, EarlierJob, FrameworkInfo, GetJobRequest, IndexRange, JobRecord,
@@ -256,13 +257,17 @@ pub(crate) async fn submit(
         }
         cluster.call_once(async |client| client.jobs().submit_job(submission.clone()).await).await
     });
-    submitted.await.map_err(|error| match error {
+    let job = submitted.await.map_err(|error| match error {
         Error::Failed(why) => {
             let why = why.replace("framework.job.earlier", "Job dependency problem");
             Error::Failed(format!("Batch job submission failed: {why}"))
         }
         other => other,
-    })
+    })?;
+    for warning in job.input_warnings.iter().filter(|it| it.contains(LAST_USED_IMAGE)) {
+        crate::error::note(&format!("headroom: {}", warning.replace(char::is_control, " ")));
+    }
+    Ok(job)
 }
 
 /// Asks the nodes which of them see the job's directories.

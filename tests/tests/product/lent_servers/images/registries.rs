@@ -64,6 +64,11 @@ fn during_an_outage_a_tag_means_what_it_meant_last() {
         cluster.laptop.shell("ann").run(&run.replace("run", "run --constraint @hostname=node2"));
     assert!(done.out == "in the image\n" && done.err.contains("used last"), "{done:?}");
     cluster.laptop.shell("bob").fails(run, "503");
+    let done = cluster
+        .login
+        .shell("ann")
+        .run("sbatch -H --container-image http://allocator:5002/library/base --wrap 'cat /marker'");
+    assert!(done.out.contains("Submitted") && done.err.contains("used last"), "{done:?}");
 }
 
 #[test]
