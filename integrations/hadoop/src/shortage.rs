@@ -17,6 +17,10 @@ pub(crate) fn explain(
     let Some(agent) = agents.iter().find(|agent| agent.hostname == hostname) else {
         return Ok(format!("{needs} on this machine, and no node is called {hostname}"));
     };
+    // After a restart, the allocator does not know a node's size until it has connected.
+    if !agent.connected {
+        return Ok(format!("{needs}, and {hostname} is not connected"));
+    }
     let total = Size::of(agent.total.as_ref());
     if !demand.least.fits_into(total) {
         return Err(YarnError::TooSmall(format!("{needs}, and {hostname} has {total}")));
@@ -40,7 +44,8 @@ pub(crate) fn explain_all(demand: Demand, agents: &[AgentState]) -> Result<Strin
     let most = |agent: &&AgentState| {
         let total = Size::of(agent.total.as_ref());
         (
-            demand.least.fits_into(total),
+            demand.least.fits_into(total) || !agent.connected,
+            agent.connected,
             agent.lending,
             Size::of(agent.lendable.as_ref()).memory_mib,
             total.memory_mib,
@@ -64,6 +69,7 @@ mod tests {
             |cpus, memory_mib| Some(Resources { cpus, memory_mib, ..Resources::default() });
         let agent = AgentState {
             hostname: "here".into(),
+            connected: true,
             total: resources(2.0, 4096.0),
             guaranteed: resources(1.9, 1024.0),
             lending_reason: "it learns".into(),
@@ -79,5 +85,8 @@ mod tests {
         assert!(why(demand, "there").expect("it can wait").contains("no node is called there"));
         let large = Size { cpus: 3.0, memory_mib: 2048 };
         assert!(why(Demand { least: large, ..demand }, "here").is_err());
+        let away = AgentState { hostname: "away".into(), ..AgentState::default() };
+        let unknown = explain_all(Demand { least: large, ..demand }, &[agent, away]);
+        assert!(unknown.expect("it can wait").ends_with("away is not connected"));
     }
 }
