@@ -24,12 +24,32 @@ use tokio::{
 };
 use tracing::warn;
 
-/// The hidden subcommands. The IDs of their cgroups begin with them.
-pub(super) const UPLOADER: &str = "uploader";
-pub(super) const PULLER: &str = "puller";
-pub(super) const RELAY: &str = "store-relay";
 /// It also bounds the page cache that a helper takes from others.
 const MEMORY_LIMIT_BYTES: u64 = 256 << 20;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Helper {
+    Uploader,
+    Puller,
+    Relay,
+}
+
+impl Helper {
+    const ALL: [Self; 3] = [Self::Uploader, Self::Puller, Self::Relay];
+
+    /// The IDs of its cgroups begin with it too.
+    const fn subcommand(self) -> &'static str {
+        match self {
+            Self::Uploader => "uploader",
+            Self::Puller => "puller",
+            Self::Relay => "store-relay",
+        }
+    }
+
+    pub(super) fn is_this_process(self) -> bool {
+        std::env::args_os().nth(1).is_some_and(|word| word == self.subcommand())
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Helpers {
@@ -57,7 +77,7 @@ impl Drop for Running<'_> {
 
 /// Kills all helpers, and removes their cgroups.
 pub(crate) fn clear_all(tree: &Tree) {
-    let is_helper = |id: &&String| [UPLOADER, PULLER, RELAY].iter().any(|it| id.starts_with(it));
+    let is_helper = |id: &&String| Helper::ALL.iter().any(|it| id.starts_with(it.subcommand()));
     for class in Class::ALL {
         for id in tree.ids(class).unwrap_or_default().iter().filter(is_helper) {
             let _ = tree.open_existing(class, id).and_then(|cgroup| cgroup.clear());
@@ -69,14 +89,15 @@ impl Helpers {
     /// `partner`: a socket to another helper, which [`partner`] returns there.
     pub(super) async fn start(
         &self,
-        subcommand: &str,
+        helper: Helper,
         class: Class,
         order: &impl Serialize,
         partner: Option<OwnedFd>,
     ) -> io::Result<(Child, Running<'_>)> {
         /// The handles of tasks count upwards.
         static NEXT_HANDLE: AtomicU64 = AtomicU64::new(u64::MAX);
-        let workload = if subcommand == UPLOADER { Workload::Upload } else { Workload::Pull };
+        let subcommand = helper.subcommand();
+        let workload = if helper == Helper::Uploader { Workload::Upload } else { Workload::Pull };
         // The same program, though its file was replaced since.
         let mut command = Command::new("/proc/self/exe");
         command
@@ -101,7 +122,9 @@ impl Helpers {
             // A node may lack these controllers.
             let _ = (cgroup.set_memory_limit(MEMORY_LIMIT_BYTES), cgroup.set_cpu_weight(1.0));
             // A user chooses where a puller connects to.
-            if let Some(filter) = self.network.as_ref().filter(|_| subcommand == PULLER) {
+            if helper == Helper::Puller
+                && let Some(filter) = &self.network
+            {
                 filter.attach(&cgroup).map_err(io::Error::other)?;
             }
             cgroup.procs_files().iter().try_for_each(|file| fs::write(file, pid.to_string()))?;

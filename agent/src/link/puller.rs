@@ -114,7 +114,7 @@ impl From<ImageError> for Failure {
 /// Whether this process is one.
 #[must_use]
 pub fn is_puller() -> bool {
-    env::args_os().nth(1).is_some_and(|word| word == helper::PULLER)
+    helper::Helper::Puller.is_this_process()
 }
 
 /// Its `main`.

@@ -48,7 +48,7 @@ pub(super) struct Order {
 /// Whether this process is one.
 #[must_use]
 pub fn is_relay() -> bool {
-    std::env::args_os().nth(1).is_some_and(|word| word == helper::RELAY)
+    helper::Helper::Relay.is_this_process()
 }
 
 /// Its `main`.

@@ -90,7 +90,7 @@ impl UploadError {
 /// Whether this process is one.
 #[must_use]
 pub fn is_uploader() -> bool {
-    std::env::args_os().nth(1).is_some_and(|word| word == helper::UPLOADER)
+    helper::Helper::Uploader.is_this_process()
 }
 
 /// Its `main`.

@@ -3,7 +3,7 @@
 use crate::{
     cgroup::{Class, in_idle_io_class},
     link::{
-        helper::{Helpers, UPLOADER},
+        helper::{Helper, Helpers},
         logs, uploader,
     },
     runtime::containers::Layout,
@@ -128,7 +128,7 @@ impl Uploads {
             floor_bytes: self.floor_bytes,
             files: order.encode_to_vec(),
         };
-        let (child, _running) = self.helpers.start(UPLOADER, class, &order, None).await?;
+        let (child, _running) = self.helpers.start(Helper::Uploader, class, &order, None).await?;
         let output = child.wait_with_output().await?;
         match String::from_utf8_lossy(&output.stderr).lines().last() {
             _ if output.status.success() => Ok(wire::UploadReport::decode(&*output.stdout)?),

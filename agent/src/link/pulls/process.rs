@@ -4,7 +4,7 @@ use super::Pulls;
 use crate::{
     cgroup::Class,
     link::{
-        helper::{PULLER, RELAY},
+        helper::Helper,
         puller::{Failure, Order, Report, Work},
         store_relay,
     },
@@ -103,13 +103,13 @@ impl Pulls {
                 let pair = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags);
                 let (one, other) = pair.map_err(|errno| failed(errno.into()))?;
                 let order = self.relay_order(store).await?;
-                let relay = self.helpers.start(RELAY, class, &order, Some(one)).await;
+                let relay = self.helpers.start(Helper::Relay, class, &order, Some(one)).await;
                 (Some(relay.map_err(failed)?), Some(other))
             }
             None => (None, None),
         };
         let (mut child, _running) =
-            self.helpers.start(PULLER, class, order, socket).await.map_err(failed)?;
+            self.helpers.start(Helper::Puller, class, order, socket).await.map_err(failed)?;
         let output = child.stdout.take().ok_or_else(|| failed(io::ErrorKind::BrokenPipe.into()))?;
         let mut reports = BufReader::new(output);
         let mut blobs = Vec::new();
