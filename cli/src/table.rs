@@ -1,6 +1,8 @@
 //! Tables with one line a row. On a terminal they fit its width: names are cut in the middle, and the
 //! least important columns are left out.
 
+pub(crate) use headroom_client::text::clean;
+
 use std::io::{self, IsTerminal as _};
 
 use ratatui::text::Span;
@@ -55,12 +57,6 @@ pub(crate) fn room() -> Option<usize> {
         Ok((width, _)) if width > 0 => width.into(),
         _ => USUAL_WIDTH,
     })
-}
-
-/// A user's text without the characters that control a terminal or turn the direction of a line.
-pub(crate) fn clean(text: &str) -> String {
-    let is_bidi = |c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    text.replace(|c: char| c.is_control() || is_bidi(c), " ")
 }
 
 /// Formats a table. Columns without a single text are left out.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headroom_proto::images::LAST_USED_IMAGE;
+use headroom_client::text::take_image_warnings;
 use headroom_proto::v1::{EarlierJob, Job, JobRecord, JobState, SubmitJobRequest, TaskState};
 use tokio::time::sleep;
 use tonic::Code;
@@ -12,7 +12,6 @@ use crate::failure::Failure;
 use crate::job_client::{self, Lookup};
 use crate::output::{self, Output};
 use crate::retry::RetryWindow;
-use crate::table;
 use crate::task_lookup::{self, Found};
 
 /// Pause before the next call to an allocator that is away.
@@ -43,9 +42,7 @@ pub(crate) async fn submit(
 
 /// Prints what only the answer to a submission says.
 pub(super) fn warn_of_image(mut job: JobRecord) -> JobRecord {
-    for warning in job.input_warnings.extract_if(.., |it| it.contains(LAST_USED_IMAGE)) {
-        output::note(format_args!("headroom: {}", table::clean(&warning)));
-    }
+    take_image_warnings(&mut job).into_iter().for_each(output::note);
     job
 }
 

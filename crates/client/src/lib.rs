@@ -11,6 +11,7 @@ pub mod exit_code;
 mod fit;
 pub mod scheduler;
 mod session;
+pub mod text;
 
 pub use client::Client;
 pub use discovery::{Allocators, NoLeader, Stream};

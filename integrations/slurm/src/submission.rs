@@ -24,9 +24,8 @@ use crate::{
         options::Options,
     },
 };
-use headroom_client::Client;
+use headroom_client::{Client, text::take_image_warnings};
 use headroom_proto::{
-    images::LAST_USED_IMAGE,
     jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, NO_LIMIT_MIB},
     v1::{
         self, Command, EarlierJob, FrameworkInfo, GetJobRequest, IndexRange, JobRecord,
@@ -257,16 +256,14 @@ pub(crate) async fn submit(
         }
         cluster.call_once(async |client| client.jobs().submit_job(submission.clone()).await).await
     });
-    let job = submitted.await.map_err(|error| match error {
+    let mut job = submitted.await.map_err(|error| match error {
         Error::Failed(why) => {
             let why = why.replace("framework.job.earlier", "Job dependency problem");
             Error::Failed(format!("Batch job submission failed: {why}"))
         }
         other => other,
     })?;
-    for warning in job.input_warnings.iter().filter(|it| it.contains(LAST_USED_IMAGE)) {
-        crate::error::note(&format!("headroom: {}", warning.replace(char::is_control, " ")));
-    }
+    take_image_warnings(&mut job).iter().for_each(|line| crate::error::note(line));
     Ok(job)
 }
 
