@@ -1,7 +1,7 @@
 //! Has images pulled when supervisors ask for them.
 //!
-//! A user has one pull at a time, so that no layer is pulled twice. It belongs to no task: it serves all that wait, and
-//! survives their preemption.
+//! A node unpacks one image at a time for a user, so that no layer is pulled twice. A pull belongs to no task: it serves
+//! all that wait, and survives their preemption.
 
 mod await_image;
 mod orders;
@@ -172,15 +172,12 @@ impl Pulls {
                 let principal = spec.principal.clone();
                 let pull = Pull {
                     outcome: outcome.clone(),
-                    turn: Arc::clone(&turn),
+                    turn,
                     principal,
                     progress: Default::default(),
                 };
                 tokio::spawn(async move {
-                    let pulling = async {
-                        let _turn = turn.acquire().await;
-                        this.pull(&key, (&spec, &image), archive).await
-                    };
+                    let pulling = this.pull(&key, (&spec, &image), archive);
                     this.drive(&key, pulling, &outcome).await;
                 });
                 pull
@@ -230,7 +227,7 @@ impl Pulls {
         (spec, image): (&ContainerSpec, &ImageSpec),
         archive: impl Future<Output = Result<Option<PathBuf>, StartFailure>>,
     ) -> Outcome {
-        if !image.force_pull && HeldImage::find(&key.dir, &key.reference).is_some() {
+        if is_cached(key, spec) {
             return Ok(String::new());
         }
         self.list_cached();
@@ -274,6 +271,15 @@ impl Pulls {
         spec: &ContainerSpec,
         (origin, store): (Origin, Option<StoreAccess>),
     ) -> Result<String, Failure> {
+        let turn = lock(&self.pulls).get(key).map(|pull| Arc::clone(&pull.turn));
+        let _turn = match turn {
+            Some(turn) => turn.acquire_owned().await.ok(),
+            None => None,
+        };
+        // A pull for another job may have brought it meanwhile.
+        if is_cached(key, spec) {
+            return Ok(String::new());
+        }
         let (_, floor) =
             free_and_floor(self.layout.state(), self.fetch.floor_bytes).unwrap_or_default();
         let login = if matches!(origin, Origin::Registry) { &*key.login } else { "" };
@@ -302,6 +308,11 @@ impl Pulls {
         }
         outcome
     }
+}
+
+fn is_cached(key: &PullKey, spec: &ContainerSpec) -> bool {
+    spec.image.as_ref().is_some_and(|image| !image.force_pull)
+        && HeldImage::find(&key.dir, &key.reference).is_some()
 }
 
 fn cause_of(failure: &Failure) -> Option<FailureCause> {

@@ -99,7 +99,7 @@ impl Images {
         need: &Need,
         architectures: &BTreeSet<String>,
     ) -> Result<ResolvedImage, ResolvedImage> {
-        lock(&self.copies).set_copier(&need.owner, need.sha256(), node.agent);
+        lock(&self.copies).set_copier(&need.owner, &need.image, node.agent);
         let ticket = self.store.ticket_for_image(&need.owner);
         let order = v1::CopyImage {
             epoch: self.driver.epoch().into(),
@@ -115,7 +115,7 @@ impl Images {
 
     /// By the last report of the node that copies it.
     pub(super) async fn progress(&self, need: &Need) -> v1::PullProgress {
-        let copier = lock(&self.copies).copier(&need.owner, need.sha256());
+        let copier = lock(&self.copies).copier(&need.owner, &need.image);
         let hash = key_of(&need.image.reference).unwrap_or_default();
         let key = ImageKey { hash, principal: ObjectId::key_of(&need.owner) };
         let reported = self.driver.peek(move |machine, _| {

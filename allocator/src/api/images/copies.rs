@@ -1,7 +1,10 @@
 //! The copies of images that run or have ended, and when another one is due. It does no I/O.
 
 use headroom_allocator_core::ids::{AgentId, FrameworkId};
-use headroom_proto::{images::sha256_in, v1};
+use headroom_proto::{
+    images::{registry_of, sha256_in},
+    v1,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -72,9 +75,26 @@ impl Entry {
     }
 }
 
-/// By owner and hash.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    owner: String,
+    hash: String,
+    /// One that stalls or refuses must not hold up another that has the same image.
+    registry: String,
+}
+
+impl Key {
+    fn of(owner: &str, image: &v1::SandboxImage) -> Option<Self> {
+        Some(Self {
+            owner: owner.to_owned(),
+            hash: sha256_in(&image.reference)?.to_owned(),
+            registry: registry_of(&image.reference).to_owned(),
+        })
+    }
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Copies(BTreeMap<(String, String), Entry>);
+pub(super) struct Copies(BTreeMap<Key, Entry>);
 
 /// Whether the store has these files of an owner.
 pub(super) trait IsStored: Fn(&str, &[String]) -> bool {}
@@ -111,7 +131,7 @@ impl Copies {
         now: Instant,
         is_stored: impl IsStored,
     ) -> Option<(watch::Receiver<Option<Outcome>>, Option<Order>)> {
-        let key = (owner.to_owned(), sha256_in(&image.reference)?.to_owned());
+        let key = Key::of(owner, image)?;
         let holds = self.0.get(&key).is_some_and(|entry| {
             is_current(entry, owner, &is_stored)
                 && entry
@@ -133,14 +153,9 @@ impl Copies {
         Some((entry.outcome.clone(), order))
     }
 
-    fn begin(
-        &mut self,
-        key: (String, String),
-        image: &v1::SandboxImage,
-        now: Instant,
-    ) -> Option<Order> {
+    fn begin(&mut self, key: Key, image: &v1::SandboxImage, now: Instant) -> Option<Order> {
         let running = || self.0.iter().filter(|(_, entry)| entry.is_running());
-        let of_owner = running().filter(|((owner, _), _)| *owner == key.0).count();
+        let of_owner = running().filter(|(other, _)| other.owner == key.owner).count();
         if of_owner >= MAX_RUNNING_PER_OWNER || running().count() >= MAX_RUNNING {
             return None;
         }
@@ -173,15 +188,15 @@ impl Copies {
         is_stored: impl IsStored,
     ) -> bool {
         let prefix = format!("{hash:016x}");
-        let first = self.0.range_mut((owner.to_owned(), prefix.clone())..).next();
-        let Some((_, entry)) =
-            first.filter(|(key, _)| key.0 == owner && key.1.starts_with(&prefix))
-        else {
-            return false;
-        };
-        entry.needed_at = now;
-        is_current(entry, owner, &is_stored)
-            && entry.outcome.borrow().iter().all(|it| it.holds(Trigger::Timer, None, now))
+        let first = Key { owner: owner.to_owned(), hash: prefix.clone(), registry: String::new() };
+        let is_same = |key: &Key| key.owner == owner && key.hash.starts_with(&prefix);
+        let mut holds = false;
+        for (_, entry) in self.0.range_mut(first..).take_while(|(key, _)| is_same(key)) {
+            entry.needed_at = now;
+            holds |= is_current(entry, owner, &is_stored)
+                && entry.outcome.borrow().iter().all(|it| it.holds(Trigger::Timer, None, now));
+        }
+        holds
     }
 
     pub(super) fn frameworks(&self) -> BTreeSet<FrameworkId> {
@@ -195,7 +210,7 @@ impl Copies {
         now: Instant,
         is_stored: impl IsStored,
     ) {
-        for ((owner, _), entry) in &mut self.0 {
+        for (Key { owner, .. }, entry) in &mut self.0 {
             entry.framework.take_if(|framework| !live.contains(framework));
             if entry.framework.is_some() && is_current(entry, owner, &is_stored) {
                 entry.needed_at = now;
@@ -208,20 +223,20 @@ impl Copies {
     }
 
     pub(super) fn last_digest(&self, owner: &str, tag: &str) -> Option<String> {
-        let of_tag = self.0.iter().filter(|((other, _), entry)| {
-            other == owner && entry.reference.rsplit_once('@').is_some_and(|it| it.0 == tag)
+        let of_tag = self.0.iter().filter(|(key, entry)| {
+            key.owner == owner && entry.reference.rsplit_once('@').is_some_and(|it| it.0 == tag)
         });
-        of_tag.max_by_key(|(_, entry)| entry.used_at).map(|((_, hash), _)| hash.clone())
+        of_tag.max_by_key(|(_, entry)| entry.used_at).map(|(key, _)| key.hash.clone())
     }
 
-    pub(super) fn set_copier(&mut self, owner: &str, hash: &str, agent: AgentId) {
-        if let Some(entry) = self.0.get_mut(&(owner.to_owned(), hash.to_owned())) {
+    pub(super) fn set_copier(&mut self, owner: &str, image: &v1::SandboxImage, agent: AgentId) {
+        if let Some(entry) = Key::of(owner, image).and_then(|key| self.0.get_mut(&key)) {
             entry.copier = Some(agent);
         }
     }
 
-    pub(super) fn copier(&self, owner: &str, hash: &str) -> Option<AgentId> {
-        self.0.get(&(owner.to_owned(), hash.to_owned()))?.copier
+    pub(super) fn copier(&self, owner: &str, image: &v1::SandboxImage) -> Option<AgentId> {
+        self.0.get(&Key::of(owner, image)?)?.copier
     }
 }
 

@@ -32,6 +32,19 @@ fn an_image_arrives_whatever_its_registry_does_on_the_way() {
 }
 
 #[test]
+fn a_registry_that_stalls_holds_up_no_other() {
+    let Some((cluster, _registries)) = with_one_node("") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let run = new_image(&cluster, "app");
+    cluster.operator().out("echo stall > fault; : > requests.log");
+    ann.out("headroom run --queue -n stalled --image http://allocator:5002/library/app true");
+    ann.until("headroom why stalled | grep 'pulls the image'");
+    ann.out(&run.replace("5002", "5000"));
+    // A download is repeated when it has been silent for long, so the first one has not ended.
+    assert_eq!(cluster.operator().out("grep -c bytes= requests.log || true"), "0");
+}
+
+#[test]
 fn a_refusal_has_the_registrys_reason_and_is_not_repeated() {
     let Some((cluster, _registries)) = with_one_node("") else { return };
     let ann = cluster.laptop.shell("ann");
