@@ -101,6 +101,8 @@ impl FromStr for Reference {
         };
         let problem = if text.len() > MAX_REFERENCE_BYTES {
             "it has more than 512 bytes"
+        } else if is_url(text) && !without_scheme(text).contains('/') {
+            "it names only a registry; add /NAME:TAG"
         } else if !is_word(registry, ".-:[]")
             || !name.split('/').chain([tag]).all(|it| is_word(it, "._-"))
         {
@@ -146,11 +148,14 @@ fn without_scheme(text: &str) -> &str {
     ["https://", "http://", "docker://"].iter().find_map(|it| text.strip_prefix(it)).unwrap_or(text)
 }
 
+fn is_url(image: &str) -> bool {
+    image.starts_with("http") && image.contains("://")
+}
+
 /// By Docker's rule the first part of a name is a registry if it could be a host.
 fn split_registry(image: &str) -> (&str, &str) {
-    let is_url = image.starts_with("http") && image.contains("://");
     match without_scheme(image).split_once('/') {
-        Some((host, path)) if is_url || host.contains(['.', ':']) || host == "localhost" => {
+        Some((host, path)) if is_url(image) || host.contains(['.', ':']) || host == "localhost" => {
             (host_of(host), path)
         }
         _ => (HUB, without_scheme(image)),

@@ -44,19 +44,33 @@ pub(crate) fn directives(script: &[u8]) -> Result<Vec<OsString>, Error> {
 
 /// Quotes and backslashes work as in a shell, and `#` begins a comment.
 pub(super) fn words(line: &[u8]) -> Option<Vec<OsString>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<Vec<u8>>, None);
+    let (mut words, mut word, mut quote) = (Vec::<Vec<u8>>::new(), None::<Vec<u8>>, None);
     let mut bytes = line.iter().copied();
     while let Some(byte) = bytes.next() {
         match (byte, quote) {
             (b'\\', _) => word.get_or_insert_default().extend(bytes.next()),
             (_, Some(open)) if byte == open => quote = None,
             (b'"' | b'\'', None) => (quote, word) = (Some(byte), word.or(Some(Vec::new()))),
-            (b'#', None) => break,
+            (b'#', None) if !ends_with_registry(words.last(), word.as_deref()) => break,
             (_, None) if byte.is_ascii_whitespace() => words.extend(word.take()),
             _ => word.get_or_insert_default().push(byte),
         }
     }
     quote.is_none().then(|| words.into_iter().chain(word).map(OsString::from_vec).collect())
+}
+
+/// Whether a `#` behind `word` is that of `--container-image REGISTRY#IMAGE`.
+fn ends_with_registry(previous: Option<&Vec<u8>>, word: Option<&[u8]>) -> bool {
+    let word = String::from_utf8_lossy(word.unwrap_or_default());
+    let value = match word.strip_prefix("--container-image=") {
+        Some(value) => value,
+        None if previous.is_some_and(|it| it == b"--container-image") => &word,
+        None => return false,
+    };
+    let address = value.split_once("://").map_or(value, |(_, rest)| rest);
+    let (host, port) = address.split_once(':').unwrap_or((address, ""));
+    let is_host = host.contains('.') || host == "localhost" || value.starts_with("http");
+    is_host && !host.contains('/') && port.bytes().all(|it| it.is_ascii_digit())
 }
 
 #[cfg(test)]
@@ -71,6 +85,19 @@ mod tests {
             directives(b"#!/bin/sh\n#SBATCH -J 'a")
                 .is_err_and(|it| it.to_string().contains("line 2"))
         );
+    }
+
+    #[test]
+    fn the_registry_of_an_image_begins_no_comment() {
+        for (line, last) in [
+            ("--container-image=nvcr.io#nvidia/a:1 # b", "--container-image=nvcr.io#nvidia/a:1"),
+            ("--container-image http://reg:5000#a#b", "http://reg:5000#a"),
+            ("--container-image ubuntu:22.04#b", "ubuntu:22.04"),
+            ("--container-image nvcr.io/a#b", "nvcr.io/a"),
+            ("--comment nvcr.io#b", "nvcr.io"),
+        ] {
+            assert_eq!(words(line.as_bytes()).expect("words").last().expect("a word"), last);
+        }
     }
 
     #[test]
