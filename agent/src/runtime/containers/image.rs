@@ -1,6 +1,9 @@
 //! The image that is a task's root directory, and what the task takes from its settings.
 
-use super::spec::{Command, ContainerSpec};
+use super::{
+    ImageMount,
+    spec::{Command, ContainerSpec},
+};
 use crate::sandbox::fetcher::image::ImageConfig;
 use headroom_proto::images::IMAGE_VARIABLES;
 use std::path::{Path, PathBuf};
@@ -29,6 +32,20 @@ impl ContainerSpec {
     pub(crate) fn overlaid_working_dir(&self) -> Option<&Path> {
         let dir = self.image.as_ref()?.working_dir.as_deref()?;
         if self.saved_paths().is_empty() { None } else { Some(dir) }
+    }
+
+    /// Its outputs and checkpoint directory, where a mount hides them or a part of them. Each with that mount.
+    pub(crate) fn saved_paths_in_mounts(&self) -> Vec<(PathBuf, &ImageMount)> {
+        let (Some(image), Some(dir)) = (&self.image, self.overlaid_working_dir()) else {
+            return Vec::new();
+        };
+        let with_mount = |path: PathBuf| {
+            let seen = dir.join(&path);
+            let overlaps =
+                |it: &&ImageMount| seen.starts_with(&it.target) || it.target.starts_with(&seen);
+            Some((path, image.mounts.iter().find(overlaps)?))
+        };
+        self.saved_paths().into_iter().filter_map(with_mount).collect()
     }
 
     /// `None`: the task starts in its sandbox.

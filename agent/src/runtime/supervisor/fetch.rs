@@ -51,11 +51,23 @@ pub(super) fn await_image(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
     exit(plan, notice.map(drop))
 }
 
-pub(super) fn warn_without_driver(spec: &ContainerSpec, errors: BorrowedFd<'_>) {
+/// Tells a task what its image lacks. `spec` has the image's settings.
+pub(super) fn warn_about_image(spec: &ContainerSpec, errors: BorrowedFd<'_>) {
+    let warn =
+        |text: &str| _ = nix::unistd::write(errors, format!("headroom: {text}\n").as_bytes());
     if !spec.gpus.is_empty() && !spec.has_gpu_driver() {
-        let warning = "headroom: the image gets no GPU driver, because the node has no CDI file; its operator can run \
-                       `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml`\n";
-        let _ = nix::unistd::write(errors, warning.as_bytes());
+        warn(
+            "the image gets no GPU driver, because the node has no CDI file; its operator can run \
+             `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml`",
+        );
+    }
+    for (path, mount) in spec.saved_paths_in_mounts() {
+        warn(&format!(
+            "what the task writes below {} stays in the node's {}, and is not saved as {}; mount that elsewhere",
+            mount.target.display(),
+            mount.source.display(),
+            path.display()
+        ));
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
         containers::{Command, ImageSpec, Layout, SupervisorSpec, private_dir},
         supervisor::{
             child::{NO_PROGRAM, NOT_EXECUTABLE, Role, exec, join, prepare},
-            fetch::{await_image, warn_without_driver},
+            fetch::{await_image, warn_about_image},
             isolation::{OwnRoot, can_isolate},
             plan::Plan,
             processes::Members,
@@ -161,7 +161,7 @@ impl Call<'_> {
             };
             own.working_dir = Some(Path::new("/").join(dir));
         }
-        warn_without_driver(&launch.spec, self.streams[2].as_fd());
+        warn_about_image(&launch.spec, self.streams[2].as_fd());
         let private = private_dir(self.task.dir).join(uuid::Uuid::new_v4().to_string());
         fs::create_dir_all(&private)
             .map_err(|error| format!("cannot make its directory: {error}"))?;

@@ -7,7 +7,7 @@ use crate::{
         containers::{Command, Layout},
         supervisor::{
             IMAGE_FILE,
-            fetch::{await_image, warn_without_driver},
+            fetch::{await_image, warn_about_image},
         },
     },
     state::checkpoint,
@@ -37,7 +37,7 @@ impl Watch {
         let Some(image) = &self.image else { return Ok(()) };
         self.launch.spec.apply_image(&image.config);
         if let Some(pipes) = &self.pipes {
-            warn_without_driver(
+            warn_about_image(
                 &self.launch.spec,
                 pipes.writers()[usize::from(!self.launch.spec.one_output)],
             );

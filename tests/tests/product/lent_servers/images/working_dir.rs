@@ -22,4 +22,7 @@ fn results_and_checkpoints_come_from_the_working_directory_of_an_image() {
     ] {
         assert_eq!(ann.out(&format!("headroom run -o model {arguments}; cat model")), expected);
     }
+    let done =
+        ann.run("headroom run -o out --mount /etc:/app/out:ro --image app --no-entrypoint true");
+    assert!(done.err.contains("stays in the node's /etc, and is not saved as out"), "{done:?}");
 }
