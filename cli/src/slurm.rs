@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::sign_in;
+use crate::watchdog;
 
 /// Run Dask, Nextflow, Snakemake and other clients of Slurm on the cluster
 #[derive(Debug, Args)]
@@ -42,7 +43,15 @@ pub(crate) fn run_command(arguments: &[OsString]) -> Option<u8> {
         [_, slurm, name, rest @ ..] if slurm == "slurm" => (name.to_str()?, rest),
         _ => return None,
     };
-    headroom_slurm::has_command(name).then(|| headroom_slurm::run(name, rest, address))
+    if !headroom_slurm::has_command(name) {
+        return None;
+    }
+    if headroom_slurm::owns_job(name) && address().is_ok_and(|it| watchdog::start(&it)) {
+        return Some(0);
+    }
+    let code = headroom_slurm::run(name, rest, address, watchdog::watch);
+    watchdog::dismiss();
+    Some(code)
 }
 
 fn address() -> Result<Allocators, String> {

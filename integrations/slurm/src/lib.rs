@@ -12,7 +12,8 @@
 //! | `sbatch`, while nodes look for its marker | an empty hidden file stays in each probed directory |
 //! | a node that is away at the submission | the job never runs there |
 //! | the runner | the supervisor kills the script, and the job has failed |
-//! | `srun`, outside of a job, by SIGKILL | the job goes on, and `scancel` cancels it |
+//! | `srun`, outside of a job, by SIGKILL | the watchdog of `headroom` cancels the job |
+//! | the machine of that `srun` | the job goes on, and `scancel` cancels it |
 #![forbid(unsafe_code)]
 
 mod cluster;
@@ -56,11 +57,19 @@ pub fn has_command(name: &str) -> bool {
     COMMANDS.contains(&name) || node::COMMANDS.contains(&name)
 }
 
-/// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
+/// Whether this command submits a job that must not outlive it.
+#[must_use]
+pub fn owns_job(command: &str) -> bool {
+    command == "srun" && node::job_dir::JobDir::of_this_job().is_none()
+}
+
+/// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator, and `watch`
+/// with the number and submission time of the job that it [owns](owns_job).
 pub fn run(
     command: &str,
     arguments: &[OsString],
     address: fn() -> Result<Allocators, String>,
+    watch: fn(u64, u64),
 ) -> u8 {
     if command == node::EXEC {
         return node::exec::run(arguments);
@@ -69,7 +78,7 @@ pub fn run(
     let done = runtime.map_err(Error::io("cannot start")).and_then(|runtime| {
         let cluster = Cluster::new(address);
         let running: Pin<Box<dyn Future<Output = _>>> =
-            Box::pin(dispatch(command, arguments, &cluster));
+            Box::pin(dispatch(command, arguments, &cluster, watch));
         let done = runtime.block_on(running);
         // A thread may be reading standard input.
         runtime.shutdown_background();
@@ -78,7 +87,12 @@ pub fn run(
     done.unwrap_or_else(|error| error.report(command))
 }
 
-async fn dispatch(command: &str, arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+async fn dispatch(
+    command: &str,
+    arguments: &[OsString],
+    cluster: &Cluster,
+    watch: fn(u64, u64),
+) -> Result<u8, Error> {
     match command {
         "sacct" => sacct::run(arguments, cluster).await,
         "sacctmgr" | "sshare" => accounts::run(command, arguments),
@@ -88,7 +102,7 @@ async fn dispatch(command: &str, arguments: &[OsString], cluster: &Cluster) -> R
         "scontrol" => scontrol::run(arguments, cluster).await,
         "sinfo" => sinfo::run(arguments, cluster).await,
         "squeue" => squeue::run(arguments, cluster).await,
-        "srun" => srun::run(arguments, cluster).await,
+        "srun" => srun::run(arguments, cluster, watch).await,
         node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
         node::SIGNAL => node::job_dir::signal(arguments),
         node::LIST_STEPS => node::step_list::print_all(),

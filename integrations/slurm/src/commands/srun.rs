@@ -41,7 +41,11 @@ const POLL_MS: u64 = 100;
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES: usize = 64 << 10;
 
-pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+pub(crate) async fn run(
+    arguments: &[OsString],
+    cluster: &Cluster,
+    watch: fn(u64, u64),
+) -> Result<u8, Error> {
     let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED, step::CONTAINER_FLAG];
     let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
     let job_dir = JobDir::of_this_job();
@@ -58,7 +62,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         None if options.has("jobid") => Err(Error::Usage(
             "--jobid works only inside that job; `headroom exec` enters one".into(),
         )),
-        None => run_job(arguments, &options, request, cluster).await,
+        None => run_job(arguments, &options, request, cluster, watch).await,
     }
 }
 
@@ -102,6 +106,7 @@ async fn run_job(
     options: &Options,
     mut request: Request,
     cluster: &Cluster,
+    watch: fn(u64, u64),
 ) -> Result<u8, Error> {
     let command = options.operands[0].display().to_string();
     let name = Path::new(&command).file_name().unwrap_or_default().display().to_string();
@@ -120,6 +125,7 @@ async fn run_job(
     let spec = submission::describe(options, &request, &name, spec)?;
     let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
     let job = submission::submit(cluster, options, &mut request, spec).await?;
+    watch(job.number, job.submitted_ms);
     let (mut interrupt, mut terminate, mut hangup) = (
         listen(SignalKind::interrupt())?,
         listen(SignalKind::terminate())?,
