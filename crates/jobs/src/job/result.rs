@@ -59,6 +59,9 @@ impl Job {
         let (what, is_explained) = match cause.reason {
             Reason::AgentDraining => ("was stopped by a drain".to_owned(), false),
             _ if is_displaced(&cause) => (cause.describe(), !cause.message.is_empty()),
+            _ if has_asked && self.spec.gang_of(position).len() > 1 => {
+                ("was requeued, or lost its connection to another node,".to_owned(), false)
+            }
             _ if has_asked || cause.state == TaskState::Killed => {
                 ("was requeued".to_owned(), false)
             }
