@@ -108,6 +108,8 @@ pub(crate) fn hold_packages(entry: &Path, user: Option<&TaskUser>) -> io::Result
 /// An image whose layers stay for as long as this exists.
 #[derive(Debug)]
 pub(crate) struct HeldImage {
+    /// `None`: the cache does not know its digest.
+    pub(crate) sha256: Option<String>,
     pub(crate) config: ImageConfig,
     /// The topmost first.
     pub(crate) layers: Vec<PathBuf>,
@@ -120,7 +122,7 @@ impl HeldImage {
         let (image, layers) = read_image(&dir.join(image::file_name(reference)))?;
         let locks =
             layers.iter().map(|layer| cache_entry::hold(layer).ok()).collect::<Option<_>>()?;
-        Some(Self { config: image.config, layers, _locks: locks })
+        Some(Self { sha256: image.sha256, config: image.config, layers, _locks: locks })
     }
 }
 

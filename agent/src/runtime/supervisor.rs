@@ -56,7 +56,7 @@ pub(crate) use exit::{keep_room, requested_grace, store_kill, write_exit};
 pub(crate) use hours_end::enforce_hours_end;
 pub(crate) use isolation::confine_helper;
 pub(crate) use pmi::Aborts;
-pub(crate) use processes::{LEFTOVER_TIMEOUT, Members, children};
+pub(crate) use processes::{LEFTOVER_TIMEOUT, Members};
 pub(crate) use user::{NOBODY, TaskUser};
 
 /// The container's specification, which the agent writes before it starts the supervisor.

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod callers;
+pub mod children;
 pub mod clock;
 pub mod connections;
 pub mod descriptors;

@@ -11,7 +11,7 @@ use nix::{
         resource::{Resource, getrlimit},
         signal::{SigSet, Signal},
         signalfd::{SfdFlags, SignalFd},
-        socket::{ControlMessage, MsgFlags, sendmsg},
+        socket::{ControlMessage, MsgFlags, getsockopt, sendmsg, sockopt::PeerCredentials},
         stat::{Mode, umask},
     },
 };
@@ -71,6 +71,8 @@ pub struct Request {
     pub uses_entrypoint: bool,
     pub argv: Vec<String>,
     pub environment: BTreeMap<String, String>,
+    /// [`pin`] sets this.
+    pub only_pins: bool,
     /// [`run`] sets these two.
     pub umask: u32,
     pub soft_limits: Vec<u64>,
@@ -95,6 +97,8 @@ pub enum Reply {
         reason: String,
     },
     Failed(String),
+    /// The image's hash, for [`Request::only_pins`].
+    Pinned(String),
 }
 
 impl Reply {
@@ -122,7 +126,7 @@ pub enum SubcontainerError {
 /// # Errors
 /// The command has not started, or its exit is unknown.
 pub fn run(mut request: Request) -> Result<ExitStatus, SubcontainerError> {
-    let socket = PathBuf::from(env::var_os(SOCKET_VARIABLE).ok_or(SubcontainerError::Unsupported)?);
+    let socket = socket()?;
     let mask = umask(Mode::empty());
     umask(mask);
     request.umask = mask.bits();
@@ -136,7 +140,34 @@ pub fn run(mut request: Request) -> Result<ExitStatus, SubcontainerError> {
         Reply::Signaled(signal) => Ok(ExitStatus::from_raw(signal)),
         Reply::NotExecuted { code, reason } => Err(SubcontainerError::NotExecuted { code, reason }),
         Reply::Failed(reason) => Err(SubcontainerError::Failed(reason)),
+        Reply::Pinned(_) => Err(SubcontainerError::Unsupported),
     }
+}
+
+/// Has the node pull an image, and returns its reference with the digest that its tag means now.
+///
+/// # Errors
+/// It cannot be pulled.
+pub fn pin(reference: &str, login: String) -> Result<String, SubcontainerError> {
+    let request = Request {
+        reference: reference.to_owned(),
+        login,
+        only_pins: true,
+        // For the supervisor of an earlier release, which starts a command in any case.
+        argv: vec!["true".to_owned()],
+        ..Request::default()
+    };
+    match call(&socket()?, &request, &SigSet::empty())? {
+        Reply::Pinned(sha256) => Ok(format!("{reference}@sha256:{sha256}")),
+        Reply::Failed(reason) => Err(SubcontainerError::Failed(reason)),
+        Reply::Exited(_) | Reply::Signaled(_) | Reply::NotExecuted { .. } => {
+            Ok(reference.to_owned())
+        }
+    }
+}
+
+fn socket() -> Result<PathBuf, SubcontainerError> {
+    env::var_os(SOCKET_VARIABLE).map(PathBuf::from).ok_or(SubcontainerError::Unsupported)
 }
 
 /// The path of a sandbox is too long for the address of a socket.
@@ -164,6 +195,7 @@ fn send(mut supervisor: &UnixStream, request: &Request) -> io::Result<()> {
 fn call(socket: &Path, request: &Request, forwarded: &SigSet) -> io::Result<Reply> {
     let signals = SignalFd::with_flags(forwarded, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
     let supervisor = connect(socket)?;
+    let peer = getsockopt(&supervisor, PeerCredentials)?;
     // The reply says why it has not read everything.
     let sent = send(&supervisor, request);
     while sent.is_ok() {
@@ -175,7 +207,12 @@ fn call(socket: &Path, request: &Request, forwarded: &SigSet) -> io::Result<Repl
             break;
         }
         while let Some(signal) = signals.read_signal()? {
-            let _ = (&supervisor).write_all(&[signal.ssi_signo as u8]);
+            // The supervisor sends SIGTERM to all processes, so the command has its own.
+            let is_for_all = signal.ssi_signo == Signal::SIGTERM as u32
+                && (signal.ssi_pid as i32, signal.ssi_uid) == (peer.pid(), peer.uid());
+            if !is_for_all {
+                let _ = (&supervisor).write_all(&[signal.ssi_signo as u8]);
+            }
         }
     }
     let mut replies = serde_json::Deserializer::from_reader(&supervisor).into_iter();

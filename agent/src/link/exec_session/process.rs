@@ -1,9 +1,9 @@
 //! Connects a process of the node with a caller, by pipes or by a terminal.
 
 use crate::runtime::exec_streams::{Caller, Outputs, PIECE_BYTES, columns_and_rows};
-use crate::runtime::supervisor::children;
 use crate::sys::file::{open_terminal, resize_terminal};
 use headroom_proto::v1::{TerminalSize, exec_output::Output};
+use headroom_server::children;
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
@@ -83,7 +83,7 @@ async fn attend(
     // While nobody has waited for it, its number is no other process's.
     if let Some(pid) = child.id().and_then(|pid| i32::try_from(pid).ok()) {
         // In an isolated task, the command is its child.
-        for leader in children(pid).into_iter().chain([pid]) {
+        for leader in children::of(pid).into_iter().chain([pid]) {
             let _ = killpg(Pid::from_raw(leader), Signal::SIGKILL);
         }
     }

@@ -10,8 +10,9 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::isolation::is_init;
-use super::processes::{children, descendants};
+use super::processes::descendants;
 use headroom_agent_core::status_update::Kill;
+use headroom_server::children;
 
 use super::{Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError};
 use crate::{state::checkpoint, sys::pidfd};
@@ -97,7 +98,7 @@ impl SupervisorHandle {
         };
         let has_started = !self.dir.join(STARTING_FILE).exists() && self.is_running();
         let main =
-            children(self.pid).into_iter().find(|pid| !is_init(*pid)).filter(|_| has_started);
+            children::of(self.pid).into_iter().find(|pid| !is_init(*pid)).filter(|_| has_started);
         let main = main.ok_or_else(|| fault(io::ErrorKind::NotFound.into()))?;
         let signal = Signal::try_from(signal).map_err(|errno| fault(errno.into()))?;
         kill(Pid::from_raw(main), signal).map_err(|errno| fault(errno.into()))
@@ -106,7 +107,7 @@ impl SupervisorHandle {
     /// The init process of an isolated task that runs.
     pub(crate) fn init(&self) -> Option<i32> {
         // The pid of an ended supervisor can belong to another process.
-        children(self.pid).first().copied().filter(|pid| is_init(*pid) && self.is_running())
+        children::of(self.pid).first().copied().filter(|pid| is_init(*pid) && self.is_running())
     }
 
     /// Kills the task's processes without the supervisor's help, and resumes the supervisor if

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use headroom_server::children;
 use nix::errno::Errno;
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 
-use super::processes::children;
 use super::spawner::KILLS_ORPHANS;
 
 /// The supervisors that the spawner has forked, if it must kill orphans.
@@ -39,7 +39,7 @@ impl Orphans {
             // The supervisor has ended its task itself.
             return;
         }
-        let children = children(std::process::id() as i32).into_iter().map(Pid::from_raw);
+        let children = children::of(std::process::id() as i32).into_iter().map(Pid::from_raw);
         for orphan in children.filter(|child| !supervisors.contains(child)) {
             let _ = kill(orphan, Signal::SIGKILL);
         }

@@ -24,6 +24,7 @@ use crate::runtime::containers::SupervisorSpec;
 use crate::runtime::outputs::Pace;
 use crate::sys::pidfd;
 use headroom_agent_core::{exit::FinalUsage, unavailable::Absence};
+use headroom_server::children;
 
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time for killing remaining processes before the exit is written with a list of them.
@@ -242,25 +243,14 @@ pub(super) fn reap(reaped: &mut impl FnMut(Pid, WaitStatus)) -> bool {
 /// All running descendants of `root`.
 pub(crate) fn descendants(root: i32) -> Vec<i32> {
     let mut found = Vec::new();
-    let mut next = children(root);
+    let mut next = children::of(root);
     while let Some(pid) = next.pop() {
-        next.extend(children(pid));
+        next.extend(children::of(pid));
         if is_running(pid) {
             found.push(pid);
         }
     }
     found
-}
-
-/// The children of a process, from the kernel's lists for each thread (CONFIG_PROC_CHILDREN).
-pub(crate) fn children(pid: i32) -> Vec<i32> {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let lists =
-        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
-    let children = |list: String| {
-        list.split_whitespace().filter_map(|pid| pid.parse().ok()).collect::<Vec<i32>>()
-    };
-    lists.flat_map(children).collect()
 }
 
 /// Whether a process is running. An ended one that no one has waited for still exists in /proc.

@@ -6,7 +6,7 @@
 //!
 //! | what dies | then |
 //! |---|---|
-//! | the caller | the handler kills the process and its group |
+//! | the caller | the handler kills the process and its descendants |
 //! | the handler | the caller fails, and the process runs until the task exits |
 //! | the agent | a running process notices nothing, and a pull waits for the next agent |
 //! | the task | all of them are killed with its cgroup, and its private directory is removed |

@@ -45,6 +45,8 @@ const BYTES_FILE: &str = "bytes";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PulledImage {
     pub(crate) reference: String,
+    #[serde(default)]
+    pub(crate) sha256: Option<String>,
     pub(crate) principal: String,
     /// The names of their directories, the topmost first.
     pub(crate) layers: Vec<String>,
@@ -73,7 +75,7 @@ pub(crate) fn pull(
     dir: &Path,
     progress: &Progress,
 ) -> Result<(), ImageError> {
-    let manifest::Manifest { mut layers, mut config } = source.manifest()?;
+    let manifest::Manifest { sha256, mut layers, mut config } = source.manifest()?;
     // An overlay takes each directory only once, and the topmost use of a layer decides.
     let mut seen = BTreeSet::new();
     layers.reverse();
@@ -98,6 +100,7 @@ pub(crate) fn pull(
     config.home = home::find(&config, &contents);
     let image = PulledImage {
         reference: reference.to_owned(),
+        sha256,
         principal: principal.to_owned(),
         layers,
         config,

@@ -5,7 +5,10 @@ use super::{
     job_dir::{Allocation, JobDir},
 };
 use crate::{error::Error, image, request::Request, syntax::options::Options};
-use headroom_proto::{images::is_path, v1::ImageMount};
+use headroom_proto::{
+    images::{is_path, sha256_in},
+    v1::ImageMount,
+};
 use headroom_server::{registry_login, store::sha256, subcontainer};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, env, ffi::OsString, fs, path::Path};
@@ -50,7 +53,7 @@ impl Container {
         }
         let mut image = request.image.clone();
         if let Some(name) = options.get("container-name") {
-            image = named_image(dir, name, request)?;
+            image = named_image(dir, job, name, request)?;
             if image.is_empty() && job.spec.image.is_empty() {
                 return Err(Error::Usage(format!(
                     "no earlier step has --container-name={name}; add --container-image"
@@ -120,7 +123,9 @@ impl Container {
         }));
         let is_mounted =
             |path: &String| mounts.iter().any(|it| Path::new(path).starts_with(&it.target));
-        environment.retain(|name, value| name != "TMPDIR" || is_mounted(value));
+        if !environment.get("TMPDIR").is_some_and(is_mounted) {
+            environment.insert("TMPDIR".to_owned(), "/tmp".to_owned());
+        }
         // As with Pyxis, the image's PATH and its other variables win over the job's.
         let yields = |name: &&String| {
             let is_ours =
@@ -142,19 +147,35 @@ impl Container {
     }
 }
 
-/// The step's image, or else that of an earlier step with this `--container-name`. Empty: there is neither.
-fn named_image(dir: &JobDir, name: &str, request: &mut Request) -> Result<String, Error> {
+/// The image that `--container-name` stands for, with its digest. The first step that names one decides, and so does a
+/// later one that names another. Empty: none has.
+fn named_image(
+    dir: &JobDir,
+    job: &Allocation,
+    name: &str,
+    request: &mut Request,
+) -> Result<String, Error> {
     let failed = || Error::io("cannot note the container's name");
-    let file = dir.0.join(format!("container-{}", sha256(name.as_bytes()).map_err(failed())?));
-    let earlier = fs::read_to_string(&file).unwrap_or_default();
+    let name_hash = sha256(name.as_bytes()).map_err(failed())?;
+    let file_name = format!("container-{name_hash}");
+    let _lock = dir.open_locked(&file_name).map_err(failed())?;
+    let path = dir.0.join(file_name);
+    let earlier = fs::read_to_string(&path).map_err(failed())?;
     if !earlier.is_empty() {
         request.warnings.push(format!(
             "--container-name={name} starts from its image again, without the files and processes of earlier steps"
         ));
     }
-    if request.image.is_empty() {
+    let named = &request.image;
+    if named.is_empty() || earlier.split_once('@').is_some_and(|(tag, _)| tag == named) {
         return Ok(earlier);
     }
-    fs::write(file, &request.image).map_err(failed())?;
-    Ok(request.image.clone())
+    let image = if *named == job.spec.image || is_path(named) || sha256_in(named).is_some() {
+        named.clone()
+    } else {
+        subcontainer::pin(named, registry_login::for_image(named).unwrap_or_default())
+            .map_err(|error| Error::Failed(format!("cannot start the container: {error}")))?
+    };
+    fs::write(path, &image).map_err(failed())?;
+    Ok(image)
 }

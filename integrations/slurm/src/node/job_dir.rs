@@ -193,7 +193,7 @@ impl JobDir {
         }
     }
 
-    fn open_locked(&self, name: &str) -> io::Result<File> {
+    pub(super) fn open_locked(&self, name: &str) -> io::Result<File> {
         let file = OpenOptions::new().create(true).append(true).open(self.0.join(name))?;
         file.lock().map(|()| file)
     }

@@ -14,19 +14,24 @@ use crate::{
         },
     },
     sandbox::removal::remove_tree,
-    sys::{pidfd, unix_socket::receive_with_descriptor},
+    sys::unix_socket::receive_with_descriptor,
 };
 use headroom_agent_core::failure::StartFailure;
-use headroom_proto::images::{Reference, sha256_in};
-use headroom_server::subcontainer::{LIMITS, MAX_MOUNTS, MAX_REQUEST_BYTES, Reply, Request};
+use headroom_proto::images::{InvalidMount, InvalidReference, Reference, sha256_in};
+use headroom_server::{
+    children,
+    subcontainer::{LIMITS, MAX_MOUNTS, MAX_REQUEST_BYTES, Reply, Request},
+};
 use nix::{
     fcntl::OFlag,
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::{
+        prctl::set_child_subreaper,
         resource::{getrlimit, setrlimit},
-        signal::{Signal, kill, killpg},
+        signal::{SigSet, Signal, kill, killpg},
+        signalfd::{SfdFlags, SignalFd},
         stat::{Mode, umask},
-        wait::{WaitStatus, waitpid},
+        wait::{WaitPidFlag, WaitStatus, waitpid},
     },
     unistd::{ForkResult, Pid, Uid, dup2_stdin, fork, pipe2},
 };
@@ -39,9 +44,41 @@ use std::{
     },
     path::Path,
 };
+use thiserror::Error;
 
 const MAX_PULLS: usize = 2;
 const MAX_REASON_BYTES: u64 = 4_096;
+
+#[derive(Debug, Error)]
+enum CallError {
+    #[error("its request is damaged: {0}")]
+    Damaged(io::Error),
+    #[error("this node runs no images: that needs Linux 5.12, and an agent that runs as root")]
+    NoImages,
+    #[error("it has more than {MAX_MOUNTS} mounts")]
+    TooManyMounts,
+    #[error(transparent)]
+    Mount(#[from] InvalidMount),
+    #[error(transparent)]
+    Reference(#[from] InvalidReference),
+    #[error("{0} is no image of a registry")]
+    StoredFile(String),
+    #[error("its state directory is missing")]
+    NoState,
+    #[error("its image has no default command; name one")]
+    NoCommand,
+    #[error("the node's disk is too full to keep its image")]
+    DiskFull,
+    #[error("cannot {0}: {1}")]
+    System(&'static str, io::Error),
+    /// A message of the code that starts tasks.
+    #[error("{0}")]
+    Setup(String),
+}
+
+fn system<E: Into<io::Error>>(action: &'static str) -> impl Fn(E) -> CallError {
+    move |error| CallError::System(action, error.into())
+}
 
 /// The task that calls.
 pub(in crate::runtime::supervisor) struct Task<'a> {
@@ -60,20 +97,20 @@ struct Call<'a> {
 
 pub(super) fn serve(task: &Task<'_>, caller: &UnixStream) -> Reply {
     let served = enter_cgroup(task, caller).and_then(|()| {
-        let (request, streams) =
-            receive(caller).map_err(|error| format!("its request is damaged: {error}"))?;
+        let (request, streams) = receive(caller).map_err(CallError::Damaged)?;
         let launch = describe(task.launch, &request)?;
         Call { task, caller, streams }.run(launch, &request)
     });
-    served.unwrap_or_else(Reply::Failed)
+    served.unwrap_or_else(|error| Reply::Failed(error.to_string()))
 }
 
 /// Before it reads anything, so that the task pays for that.
-fn enter_cgroup(task: &Task<'_>, caller: &UnixStream) -> Result<(), String> {
-    let unused = caller.as_fd().try_clone_to_owned().map_err(|error| error.to_string())?;
+fn enter_cgroup(task: &Task<'_>, caller: &UnixStream) -> Result<(), CallError> {
+    let unused = caller.as_fd().try_clone_to_owned().map_err(system("copy a descriptor"))?;
     let plan =
-        Plan::new(task.launch, task.user.cloned(), task.members, [caller.as_fd(); 2], unused)?;
-    Ok(join(&plan)?)
+        Plan::new(task.launch, task.user.cloned(), task.members, [caller.as_fd(); 2], unused)
+            .map_err(CallError::Setup)?;
+    join(&plan).map_err(|error| CallError::Setup(error.into()))
 }
 
 fn receive(mut caller: &UnixStream) -> io::Result<(Request, [OwnedFd; 3])> {
@@ -91,24 +128,21 @@ fn receive(mut caller: &UnixStream) -> io::Result<(Request, [OwnedFd; 3])> {
 }
 
 /// The task, with another image and command.
-fn describe(task: &SupervisorSpec, request: &Request) -> Result<SupervisorSpec, String> {
+fn describe(task: &SupervisorSpec, request: &Request) -> Result<SupervisorSpec, CallError> {
     if !Uid::effective().is_root() || !can_isolate() {
-        return Err(
-            "this node runs no images: that needs Linux 5.12, and an agent that runs as root"
-                .into(),
-        );
+        return Err(CallError::NoImages);
     }
     if request.mounts.len() > MAX_MOUNTS {
-        return Err(format!("it has more than {MAX_MOUNTS} mounts"));
+        return Err(CallError::TooManyMounts);
     }
-    request.mounts.iter().try_for_each(|mount| mount.check()).map_err(|error| error.to_string())?;
+    request.mounts.iter().try_for_each(|mount| mount.check())?;
     let (reference, login) = match &task.spec.image {
         Some(own) if request.reference.is_empty() => (own.reference.clone(), own.login.clone()),
         // The URI of a file in the store is refused too. Nobody has checked whose that is.
         _ => {
-            request.reference.parse::<Reference>().map_err(|error| error.to_string())?;
+            request.reference.parse::<Reference>()?;
             if request.reference.starts_with(headroom_proto::jobs::INPUT_SCHEME) {
-                return Err(format!("{} is no image of a registry", request.reference));
+                return Err(CallError::StoredFile(request.reference.clone()));
             }
             (request.reference.clone(), request.login.clone())
         }
@@ -142,15 +176,18 @@ fn describe(task: &SupervisorSpec, request: &Request) -> Result<SupervisorSpec, 
 }
 
 impl Call<'_> {
-    fn run(&self, mut launch: SupervisorSpec, request: &Request) -> Result<Reply, String> {
-        let layout = Layout::of_container(self.task.dir).ok_or("its state directory is missing")?;
+    fn run(&self, mut launch: SupervisorSpec, request: &Request) -> Result<Reply, CallError> {
+        let layout = Layout::of_container(self.task.dir).ok_or(CallError::NoState)?;
         let image = match self.hold_image(&layout, &launch)? {
             Ok(image) => image,
             Err(interrupted) => return Ok(interrupted),
         };
+        if request.only_pins {
+            return Ok(image.sha256.map_or(Reply::Exited(0), Reply::Pinned));
+        }
         launch.spec.apply_image(&image.config);
         if launch.spec.command == Command::Argv(Vec::new()) {
-            return Err("its image has no default command; name one".to_owned());
+            return Err(CallError::NoCommand);
         }
         if let Some(own) = &mut launch.spec.image {
             let of_image = &image.config.working_dir;
@@ -163,16 +200,18 @@ impl Call<'_> {
         }
         warn_about_image(&launch.spec, self.streams[2].as_fd());
         let private = private_dir(self.task.dir).join(uuid::Uuid::new_v4().to_string());
-        fs::create_dir_all(&private)
-            .map_err(|error| format!("cannot make its directory: {error}"))?;
+        fs::create_dir_all(&private).map_err(system("make its directory"))?;
         let reply = self.spawn(&launch, |mut plan| {
             let task = (&launch, self.task.user);
             let root = OwnRoot::of_subcontainer(&image.layers, (layout.state(), &private), task);
-            let failure = root.map_err(|error| error.to_string()).and_then(|root| {
-                plan.own_root = Some(root);
-                self.become_process(&plan, request)
-            });
-            let _ = File::from(plan.failure).write_all(failure.unwrap_or_else(|it| it).as_bytes());
+            let failure = match root {
+                Ok(root) => {
+                    plan.own_root = Some(root);
+                    self.become_process(&plan, request)
+                }
+                Err(error) => error.to_string(),
+            };
+            let _ = File::from(plan.failure).write_all(failure.as_bytes());
         });
         let _ = remove_tree(&private);
         reply
@@ -183,7 +222,7 @@ impl Call<'_> {
         &self,
         layout: &Layout,
         launch: &SupervisorSpec,
-    ) -> Result<Result<HeldImage, Reply>, String> {
+    ) -> Result<Result<HeldImage, Reply>, CallError> {
         let image = launch.spec.image.clone().unwrap_or_default();
         let dir = layout.images_of(&launch.spec, self.task.user);
         let find = || HeldImage::find(&dir, &image.reference);
@@ -196,21 +235,24 @@ impl Call<'_> {
                 }
             }
         }
-        held.map(Ok).ok_or_else(|| "the node's disk is too full to keep its image".to_owned())
+        held.map(Ok).ok_or(CallError::DiskFull)
     }
 
     /// Returns only with a message, which may begin with a shell's exit code.
-    fn become_process(&self, plan: &Plan<'_>, request: &Request) -> Result<String, String> {
-        dup2_stdin(&self.streams[0])
-            .map_err(|errno| format!("cannot set standard input: {errno}"))?;
-        prepare(plan, Role::Command)?;
+    fn become_process(&self, plan: &Plan<'_>, request: &Request) -> String {
+        if let Err(errno) = dup2_stdin(&self.streams[0]) {
+            return format!("cannot set standard input: {errno}");
+        }
+        if let Err(error) = prepare(plan, Role::Command) {
+            return error.into();
+        }
         umask(Mode::from_bits_truncate(request.umask));
         for (resource, soft) in LIMITS.into_iter().zip(&request.soft_limits) {
             let _ = getrlimit(resource)
                 .and_then(|(_, hard)| setrlimit(resource, hard.min(*soft), hard));
         }
         let error = exec(plan);
-        Ok(format!("{}{error}", char::from(error.shell_code())))
+        format!("{}{error}", char::from(error.shell_code()))
     }
 
     /// Runs a child until it exits. That writes to the plan's pipe why it has failed.
@@ -218,13 +260,14 @@ impl Call<'_> {
         &self,
         launch: &SupervisorSpec,
         child: impl FnOnce(Plan<'_>),
-    ) -> Result<Reply, String> {
-        let (reader, writer) =
-            pipe2(OFlag::O_CLOEXEC).map_err(|errno| format!("cannot create a pipe: {errno}"))?;
+    ) -> Result<Reply, CallError> {
+        let (reader, writer) = pipe2(OFlag::O_CLOEXEC).map_err(system("create a pipe"))?;
         let outputs = [self.streams[1].as_fd(), self.streams[2].as_fd()];
-        let plan = Plan::new(launch, self.task.user.cloned(), self.task.members, outputs, writer)?;
+        let plan = Plan::new(launch, self.task.user.cloned(), self.task.members, outputs, writer)
+            .map_err(CallError::Setup)?;
+        set_child_subreaper(true).map_err(system("adopt its orphans"))?;
         // SAFETY: this process has a single thread, so the child can run any code.
-        let pid = match unsafe { fork() }.map_err(|errno| format!("cannot fork: {errno}"))? {
+        let pid = match unsafe { fork() }.map_err(system("fork"))? {
             ForkResult::Parent { child } => child,
             ForkResult::Child => {
                 child(plan);
@@ -233,8 +276,9 @@ impl Call<'_> {
             }
         };
         drop(plan);
-        let status =
-            self.wait(pid).map_err(|error| format!("cannot wait for its process: {error}"))?;
+        let status = self.wait(pid);
+        children::kill_all();
+        let status = status.map_err(system("wait for its process"))?;
         let mut reason = String::new();
         let _ = File::from(reader).take(MAX_REASON_BYTES).read_to_string(&mut reason);
         Ok(match (reason.as_bytes().first(), status) {
@@ -248,22 +292,32 @@ impl Call<'_> {
         })
     }
 
-    /// Passes the caller's signals on until the child has exited, and then kills what is left of its group.
-    fn wait(&self, child: Pid) -> io::Result<WaitStatus> {
+    /// Passes the caller's signals on until the child has exited, and reaps its orphans.
+    fn wait(&self, child: Pid) -> nix::Result<WaitStatus> {
         // It has a group of its own only once it is prepared.
         let send = |signal| _ = killpg(child, signal).or_else(|_| kill(child, signal));
-        let exit = pidfd::open(child.as_raw()).inspect_err(|_| send(Signal::SIGKILL))?;
+        // The supervisor has blocked that signal.
+        let exits = SignalFd::with_flags(
+            &SigSet::from(Signal::SIGCHLD),
+            SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK,
+        )?;
         let mut caller = self.caller;
         loop {
+            match waitpid(None, Some(WaitPidFlag::WNOHANG))? {
+                WaitStatus::StillAlive => {}
+                status if status.pid() == Some(child) => return Ok(status),
+                _ => continue,
+            }
             let mut ready =
-                [exit.as_fd(), caller.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
+                [exits.as_fd(), caller.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
             // An interrupted wait only means another round.
             let _ = poll(&mut ready, PollTimeout::NONE);
-            let [has_exited, has_message] = ready.map(|fd| fd.any() == Some(true));
+            let has_message = ready[1].any() == Some(true);
+            exits.read_signal()?;
             let mut number = [0];
-            if has_exited || has_message && caller.read(&mut number).unwrap_or(0) == 0 {
+            if has_message && caller.read(&mut number).unwrap_or(0) == 0 {
                 send(Signal::SIGKILL);
-                return Ok(waitpid(child, None)?);
+                return waitpid(child, None);
             }
             if let Ok(signal) = Signal::try_from(i32::from(number[0])) {
                 send(signal);

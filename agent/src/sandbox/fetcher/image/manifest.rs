@@ -24,6 +24,8 @@ pub(crate) trait Source: Sync {
 }
 
 pub(crate) struct Manifest {
+    /// The image's digest. `None`: it is from an archive of Docker before 25.
+    pub(super) sha256: Option<String>,
     /// The lowest first.
     pub(super) layers: Vec<Layer>,
     pub(super) config: ImageConfig,
@@ -69,6 +71,7 @@ impl Manifest {
             let document = get(kind, &expected)?;
             check_document(&expected, &document).map(|()| document)
         };
+        let digest = sha256(&*top)?;
         for _ in 0..MAX_NESTED_INDEXES {
             let Ok(index) = serde_json::from_slice::<ImageIndex>(&top) else { break };
             top = get(Document::Manifest, choose(index.manifests(), architecture)?)?;
@@ -79,7 +82,7 @@ impl Manifest {
         };
         let layers = manifest.layers().iter().map(layer).collect::<Result<_, _>>()?;
         let config = serde_json::from_slice(&get(Document::Config, manifest.config())?)?;
-        Self::new(layers, &config, architecture)
+        Ok(Self { sha256: Some(digest), ..Self::new(layers, &config, architecture)? })
     }
 
     pub(super) fn new(
@@ -103,7 +106,7 @@ impl Manifest {
             user: config.user().clone().unwrap_or_default(),
             home: None,
         });
-        Ok(Self { layers, config: config.unwrap_or_default() })
+        Ok(Self { sha256: None, layers, config: config.unwrap_or_default() })
     }
 }
 
