@@ -168,7 +168,8 @@ impl OtherNodes {
     }
 
     /// This node's task is being killed, and the job engine knows why.
-    pub(super) const fn expect_loss(&mut self) {
+    pub(super) fn expect_loss(&mut self) {
+        self.senders.iter().for_each(|sender| _ = sender.try_send(Message::Terminated));
         self.is_loss_expected = true;
     }
 
@@ -216,6 +217,14 @@ pub(super) async fn follow(mut first: Connection, dir: &JobDir) -> io::Result<St
                     dir.signal(Signal::try_from(number)?, Target::Steps);
                 }
                 Some(Message::Finish) if !dir.wants_requeue() => break Stop::Finished,
+                Some(Message::Finish) => break Stop::Broken,
+                // Its tasks must not get SIGTERM from both the supervisor and this process.
+                _ if timeout(LOSS_DELAY, terminate.recv()).await.is_ok() => break Stop::Terminated,
+                Some(Message::Terminated) if !is_in_grace => {
+                    is_in_grace = true;
+                    dir.signal(Signal::SIGTERM, Target::Steps);
+                }
+                Some(Message::Terminated) => {}
                 _ => break Stop::Broken,
             },
             () = sleep(POLL_INTERVAL) => if dir.wants_requeue() {

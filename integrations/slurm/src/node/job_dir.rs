@@ -54,6 +54,11 @@ pub(crate) struct Allocation {
     #[serde(default)]
     pub(super) addresses: Vec<String>,
     pub(super) user: String,
+    /// The process IDs of its runner and of that one's supervisor, which is 0 from inside a PID namespace.
+    #[serde(default)]
+    pub(super) runner: Option<i32>,
+    #[serde(default)]
+    pub(super) supervisor: Option<i32>,
     /// Without script and environment.
     pub(crate) spec: JobSpec,
 }

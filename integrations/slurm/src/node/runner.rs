@@ -64,6 +64,8 @@ pub(crate) async fn run() -> Result<u8, Error> {
         position: 0,
         addresses: Vec::new(),
         user: login(),
+        runner: Some(Pid::this().as_raw()),
+        supervisor: Some(Pid::parent().as_raw()),
         spec,
     };
     let Some((role, steps)) = gang::assemble(&mut allocation).await? else {
@@ -224,6 +226,8 @@ async fn supervise(
     let _registered = dir.register(None, leader.as_slice())?;
     let (mut last, mut is_requeued, mut is_terminated, mut exit) =
         (Instant::now(), false, false, None);
+    // The supervisor's SIGTERM may reach the script before it reaches this process.
+    let mut awaits_sigterm = false;
     loop {
         tokio::select! {
             biased;
@@ -243,24 +247,20 @@ async fn supervise(
                     others.signal(dir, Signal::SIGTERM, Target::All);
                 }
             },
-            status = script.wait(), if exit.is_none() => exit = Some(status?),
-            () = sleep(limit.tick()) => {}
+            status = script.wait(), if exit.is_none() => {
+                awaits_sigterm = exit.insert(status?).signal() == Some(Signal::SIGTERM as i32);
+            }
+            () = sleep(SIGTERM_SPREAD), if awaits_sigterm => awaits_sigterm = false,
+            () = sleep(limit.tick()), if !awaits_sigterm => {}
         }
         // A shell dies by SIGTERM at once, but its steps have their grace period too.
         let has_sent_sigterm = limit.has_expired() || is_requeued;
         let is_in_grace = (has_sent_sigterm && dir.has_steps())
             || ((has_sent_sigterm || is_terminated) && step_server::is_relaying());
-        if let Some(status) = exit.filter(|_| !is_in_grace) {
-            // The supervisor's SIGTERM may reach the script before it reaches this process.
-            if status.signal() == Some(Signal::SIGTERM as i32)
-                && !(has_sent_sigterm || is_terminated)
-                && timeout(SIGTERM_SPREAD, terminate.recv()).await.is_ok()
-            {
-                is_terminated = true;
-                others.expect_loss();
-                report("CANCELLED OR PREEMPTED");
-                continue;
-            }
+        awaits_sigterm &= !(has_sent_sigterm || is_terminated);
+        if let Some(status) = exit
+            && !(is_in_grace || awaits_sigterm)
+        {
             return Ok(status);
         }
         if !is_requeued && dir.wants_requeue() {

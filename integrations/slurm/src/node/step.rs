@@ -2,8 +2,10 @@
 //! step's nodes run an `srun` with its part.
 
 mod layout;
+mod lines;
 mod open_mpi;
 mod remote;
+mod signals;
 mod streams;
 
 pub(crate) use remote::CONTAINER_FLAG;
@@ -14,7 +16,7 @@ use super::{
     exec,
     files::Outputs,
     job_dir::{Allocation, JobDir},
-    step_list::{self, FORWARDED, KILL_TASKS, RunningStep},
+    step_list::{self, KILL_TASKS, RunningStep},
     time_limit::{Event, TimeLimit},
 };
 use crate::{
@@ -26,12 +28,18 @@ use crate::{
 };
 use headroom_client::exit_code;
 use headroom_mpi::pmi::{self, PmiServer};
+use headroom_server::children;
 use layout::{INSIDE_STEP, Layout, PART_VARIABLE, Part, Share};
 use nix::{
-    sys::signal::{Signal, killpg},
+    sys::{
+        prctl::set_child_subreaper,
+        signal::{Signal, killpg},
+        wait::{WaitPidFlag, waitpid},
+    },
     unistd::Pid,
 };
 use open_mpi::Singletons;
+use signals::Signals;
 use std::{
     collections::BTreeMap,
     env,
@@ -71,7 +79,7 @@ pub(crate) async fn run(
         let part = serde_json::from_str(&part).map_err(|error| {
             Error::Failed(format!("the step's description is damaged: {error}"))
         })?;
-        let signals = listen().map_err(Error::io("cannot handle signals"))?;
+        let signals = Signals::listen(job, true).map_err(Error::io("cannot handle signals"))?;
         return Step { job, options, part, appends }
             .run_here(dir, None, signals, TimeLimit::default())
             .await;
@@ -112,7 +120,7 @@ pub(crate) async fn run(
         }
     };
     let step = Step { job, options, part: part(0), appends };
-    let signals = listen().map_err(Error::io("cannot handle signals"))?;
+    let mut signals = Signals::listen(job, false).map_err(Error::io("cannot handle signals"))?;
     let program = Path::new(&options.operands[0]).file_name().unwrap_or_default();
     let running = RunningStep {
         number: layout.number,
@@ -127,7 +135,7 @@ pub(crate) async fn run(
         return step.run_here(dir, server, signals, limit).await;
     }
     let mut tasks = step.start_parts((0..layout.shares.len()).map(part), arguments).await?;
-    step.wait(&mut tasks, server, signals, limit).await
+    step.wait(&mut tasks, server, &mut signals, limit).await
 }
 
 impl Step<'_> {
@@ -240,7 +248,7 @@ impl Step<'_> {
         &self,
         dir: &JobDir,
         server: Option<PmiServer>,
-        signals: mpsc::Receiver<Signal>,
+        mut signals: Signals,
         limit: TimeLimit,
     ) -> Result<u8, Error> {
         self.change_directory()?;
@@ -250,8 +258,10 @@ impl Step<'_> {
             self.patterns(false),
             Outputs::new(self.appends),
             layout.tasks,
-        );
+        )?;
         let mut tasks = Tasks::default();
+        set_child_subreaper(true)
+            .map_err(|errno| Error::io("cannot create the step")(errno.into()))?;
         let failure = format!("srun: error: cannot execute {}", self.options.operands[0].display());
         let ranks = layout.ranks(self.part.position);
         tasks.singletons = Singletons::watch(dir, self.options, layout.tasks);
@@ -279,12 +289,26 @@ impl Step<'_> {
             .register(Some(process::id()), &leaders)
             .map_err(Error::io("cannot create the step"))?;
         streams.start_input();
-        let code = self.wait(&mut tasks, server, signals, limit).await;
+        let code = self.wait(&mut tasks, server, &mut signals, limit).await;
         // As in Slurm, nothing that a task has started outlives its step.
         leaders.iter().for_each(|leader| _ = killpg(*leader, Signal::SIGKILL));
-        streams.finish();
+        children::kill_all();
+        let written = tokio::select! {
+            written = streams.finish() => written,
+            // The reader of the output may have stopped.
+            Some(_) = signals.next() => Err(io::ErrorKind::Interrupted.into()),
+        };
         dir.unregister(process::id());
-        code
+        match written {
+            Ok(()) => code,
+            Err(error) => {
+                note(&format!(
+                    "srun: error: cannot write the output of {}: {error}",
+                    self.job.node
+                ));
+                code.map(|code| code.max(1))
+            }
+        }
     }
 
     /// Returns the highest exit code.
@@ -292,7 +316,7 @@ impl Step<'_> {
         &self,
         tasks: &mut Tasks,
         mut server: Option<PmiServer>,
-        mut signals: mpsc::Receiver<Signal>,
+        signals: &mut Signals,
         mut limit: TimeLimit,
     ) -> Result<u8, Error> {
         let kills_on_failure =
@@ -307,6 +331,8 @@ impl Step<'_> {
             .map(|seconds| Duration::from_secs(seconds.into()));
         let (mut highest, mut first_exit, mut last, mut is_aborted) =
             (0, None, Instant::now(), false);
+        let mut exits = signal(SignalKind::child()).map_err(Error::io("cannot handle signals"))?;
+        signals.note_start_of_tasks();
         loop {
             let mut must_abort = false;
             tokio::select! {
@@ -325,13 +351,14 @@ impl Step<'_> {
                     note(&format!("srun: error: task {} has called MPI_Abort", abort.rank));
                     (highest, must_abort) = ((abort.exit_code as u8).max(1), true);
                 }
-                Some(signal) = signals.recv() => match signal {
+                Some(signal) = signals.next() => match signal {
                     KILL_TASKS => {
                         highest = highest.max(exit_code::of_signal(Signal::SIGKILL as i32));
                         must_abort = true;
                     }
                     signal => tasks.signal(signal),
                 },
+                _ = exits.recv() => tasks.reap_orphans(),
                 () = sleep(limit.tick()) => {}
             }
             if let Some(singletons) = tasks.singletons.take_if(|it| it.has_found_one()) {
@@ -405,20 +432,17 @@ impl Tasks {
         self.running.spawn(async move { (rank, child.wait().await.map(Exit::Task)) });
     }
 
+    /// Processes whose parents have exited become children of this one.
+    fn reap_orphans(&self) {
+        let is_task = |pid: &Pid| self.leaders.values().any(|leader| leader == pid);
+        for orphan in children::own().into_iter().filter(|pid| !is_task(pid)) {
+            let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
+        }
+    }
+
     fn signal(&self, signal: Signal) {
         // One may have just exited.
         self.leaders.values().for_each(|leader| _ = killpg(*leader, signal));
         self.parts.values().for_each(|part| _ = part.try_send(Message::Signal(signal as i32)));
     }
-}
-
-fn listen() -> io::Result<mpsc::Receiver<Signal>> {
-    let (sender, signals) = mpsc::channel(FORWARDED.len());
-    for kind in FORWARDED {
-        let (mut stream, sender) = (signal(SignalKind::from_raw(kind as i32))?, sender.clone());
-        tokio::spawn(async move {
-            while stream.recv().await.is_some() && sender.send(kind).await.is_ok() {}
-        });
-    }
-    Ok(signals)
 }

@@ -169,7 +169,7 @@ async fn copy(
             let data = Bytes::of(OsStr::from_bytes(held.drain(..end).as_slice()));
             let _ = to.send(Message::Output(stream, data)).await;
         }
-        // A process that has left its task's group may keep the pipe open for ever.
+        // A process that cannot be killed may keep the pipe open for ever.
         if length.map_or(is_last, |length| length == 0) {
             return;
         }

@@ -61,6 +61,98 @@ fn tasks_keep_their_output_in_the_grace_period_and_no_node_is_blamed() {
     assert!(!out.contains("Node failure") && !out.contains("LOST"), "{out}");
 }
 
+/// It counts its SIGTERMs, in a shell that has no children which could get them.
+const COUNTING_TASK: &str = r#"name=$1-$SLURM_PROCID; [ -z "$SLURM_RESTART_COUNT" ] || exit 0
+    trap 'echo >> terms-$name' TERM; hostname > ready-$name
+    until [ -s terms-$name ]; do sleep 0.1; done; for second in 1 2 3; do sleep 1; done
+    echo saving $name && touch saved-$name
+"#;
+
+#[test]
+fn each_task_gets_one_sigterm_however_its_job_is_stopped() {
+    let Some((cluster, _registries)) = with_image("") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.write_file("task.sh", COUNTING_TASK);
+    for (name, options, stop) in [
+        ("a", "", "scancel ID"),
+        ("b", "--container-image base", "scancel ID"),
+        ("c", "", "scancel -s TERM ID.0"),
+        ("d", "", "drain 0"),
+        ("e", "--container-image base", "drain 1"),
+    ] {
+        let id = ann.out(&format!(
+            "sbatch --parsable -N2 --open-mode append -o out --wrap 'srun {options} sh task.sh {name}'"
+        ));
+        ann.until(&format!("[ -s ready-{name}-0 -a -s ready-{name}-1 ]"));
+        let drained =
+            stop.strip_prefix("drain ").map(|rank| ann.out(&format!("cat ready-{name}-{rank}")));
+        match &drained {
+            Some(node) => cluster.operator().out(&format!("headroom drain {node}")),
+            None => ann.out(&stop.replace("ID", &id)),
+        };
+        ann.until("! squeue -h -t R,CG | grep .");
+        assert_eq!(
+            ann.out(&format!(
+                "cat terms-{name}-* | wc -l; echo saved-{name}-*; grep -c 'saving {name}' out; scancel -Q {id}"
+            )),
+            format!("2\nsaved-{name}-0 saved-{name}-1\n2"),
+            "{options} {stop}"
+        );
+        if let Some(node) = drained {
+            cluster.operator().out(&format!("headroom reactivate {node}"));
+        }
+    }
+}
+
+#[test]
+fn the_lines_of_several_tasks_stay_whole_and_a_failed_write_fails_the_step() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let script = r#"whole() { sort -n | uniq -c | grep -c "^ *$1 "; }
+        srun seq 300000 | whole 4; srun -N1 -n2 -o file seq 300000; whole 2 < file
+        srun -N1 -n2 sh -c 'printf 1; sleep 1; echo 2'; srun -N1 -n2 printf x; echo
+        srun -u -N1 -n2 -o early sh -c 'printf x; until grep -q xx early; do sleep 0.1; done'
+        srun -N1 -n2 -o /dev/full echo lost; echo $?"#;
+    assert_eq!(
+        cluster.login.shell("ann").out(&job("--ntasks-per-node 2", script)),
+        "300000\n300000\n12\n12\nxx\n\
+         srun: error: cannot write the output of FIRST: No space left on device (os error 28)\n1"
+    );
+}
+
+#[test]
+fn nothing_outlives_its_step_and_no_job_outlives_its_srun() {
+    let Some((cluster, _registries)) = with_image("") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "task.sh",
+        "(sleep 0.1 &); setsid sh -c 'touch ready-$0; sleep 8601; :' $1-$SLURM_PROCID &
+        until [ -e ready-$1-$SLURM_PROCID ]; do sleep 0.1; done; sleep 1
+        echo zombies $(cat /proc/[0-9]*/stat | grep -c '(sleep) Z')\n",
+    );
+    let script = "srun sh task.sh a; srun --container-image base sh task.sh b; srun pgrep -cx sleep 2> /dev/null; true";
+    assert_eq!(ann.out(&job("", script)), format!("{}0\n0", "zombies 0\n".repeat(4)));
+    ann.out(
+        "srun -N2 sh -c 'touch runs; sleep 8611' & until [ -e runs ]; do sleep 0.1; done; kill -KILL $!",
+    );
+    ann.until("! squeue -h | grep .");
+}
+
+#[test]
+fn a_named_container_keeps_its_image_when_the_tag_moves() {
+    let Some((cluster, _registries)) = with_image("") else { return };
+    let ann = cluster.login.shell("ann");
+    let script = "srun --container-image base --container-name kept sh -c 'echo $TMPDIR'
+        touch started; until [ -e moved ]; do sleep 0.1; done
+        srun -Q --container-name kept cat /marker; srun -Q --container-image base --container-name kept cat /marker
+        srun --container-image base cat /marker";
+    let running = ann.spawn(&job("", script));
+    ann.until("ls started");
+    cluster.laptop.shell("ann").out("push libc library/base");
+    ann.out("touch moved");
+    let expected = ["/tmp\n".repeat(2), "in the image\n".repeat(4), "in the job\n".repeat(2)];
+    assert_eq!(running.done_within(LONG).out, expected.concat());
+}
+
 /// Nodes that claim so many CPUs lend most of them, whatever else runs on this machine.
 fn two_nodes(cpus: u32) -> Option<ReferenceCluster> {
     let cluster = ReferenceCluster::with_nodes(&[NodeSize { cpus, memory_gib: 64 }; 2], "")?;
@@ -365,6 +457,8 @@ fn a_step_with_a_wrong_image_or_mount_fails_with_the_cause() {
         ("base --container-mounts /srv/state/agent:/x", "/srv/state"),
         ("base --container-mounts /tmp:x", "--container-mounts=/tmp:x"),
         ("none", "no such image"),
+        ("none --container-name kept", "no such image"),
+        ("http://allocator:5000", "only a registry"),
         ("./train.sqsh", "name the image that it was imported from"),
     ] {
         let out = ann.out(&job("", &format!("srun --container-image {options} cat /x")));

@@ -1,25 +1,26 @@
 //! The standard streams of a step's tasks: files, labels, and one input for all.
 
+use super::lines::{Lines, MAX_LINE_BYTES};
 use crate::{
     error::Error,
     node::files::{self, Outputs},
-    syntax::{file_pattern::Names, options::Options},
+    syntax::{
+        file_pattern::{self, Names},
+        options::Options,
+    },
 };
 use std::{
     fs::File,
-    io::{self, BufRead as _, BufReader, PipeReader, PipeWriter, Read as _, Write as _},
-    os::fd::{AsFd as _, BorrowedFd},
+    io::{self, PipeReader, PipeWriter, Read as _, Write as _},
+    os::{
+        fd::{AsFd as _, BorrowedFd, OwnedFd},
+        unix::fs::MetadataExt as _,
+    },
     process::Stdio,
-    sync::mpsc,
-    thread,
-    time::Duration,
+    sync::{Arc, Mutex},
+    thread::{self, JoinHandle},
 };
-use tokio::process::Command;
-
-/// A longer line is labelled in pieces.
-const MAX_LINE_BYTES: u64 = 64 << 10;
-/// A process that has left its task's group may keep a pipe open for ever.
-const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(60);
+use tokio::{process::Command, task::spawn_blocking};
 
 pub(super) struct Streams<'a> {
     options: &'a Options,
@@ -27,8 +28,11 @@ pub(super) struct Streams<'a> {
     outputs: Outputs,
     tasks: u32,
     inputs: Vec<PipeWriter>,
-    /// Each thread that labels lines holds a sender.
-    labellers: (mpsc::Sender<()>, mpsc::Receiver<()>),
+    copiers: Vec<JoinHandle<io::Result<()>>>,
+    /// The copiers read from this pipe, which is closed at the step's end.
+    step: (Arc<PipeReader>, PipeWriter),
+    /// Held for each write, so that long lines stay whole too.
+    turn: Arc<Mutex<()>>,
 }
 
 fn named<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
@@ -65,8 +69,18 @@ impl<'a> Streams<'a> {
         patterns: [Option<&'a str>; 2],
         outputs: Outputs,
         tasks: u32,
-    ) -> Self {
-        Self { options, patterns, outputs, tasks, inputs: Vec::new(), labellers: mpsc::channel() }
+    ) -> Result<Self, Error> {
+        let (reader, writer) = io::pipe().map_err(Error::io("cannot create a pipe"))?;
+        Ok(Self {
+            options,
+            patterns,
+            outputs,
+            tasks,
+            inputs: Vec::new(),
+            copiers: Vec::new(),
+            step: (Arc::new(reader), writer),
+            turn: Arc::default(),
+        })
     }
 
     pub(super) fn connect(&mut self, command: &mut Command, names: Names<'_>) -> Result<(), Error> {
@@ -83,28 +97,46 @@ impl<'a> Streams<'a> {
                 command.stdin(reader)
             }
         };
-        command.stdout(self.output(stdout, io::stdout().as_fd(), names)?);
-        command.stderr(self.output(stderr, io::stderr().as_fd(), names)?);
+        let out = open(&mut self.outputs, stdout, io::stdout().as_fd(), names)?;
+        let err = open(&mut self.outputs, stderr, io::stderr().as_fd(), names)?;
+        let identity = |file: &File| file.metadata().ok().map(|it| (it.dev(), it.ino()));
+        // One pipe keeps the order of a task's output and errors.
+        let is_one_file = identity(&out).is_some() && identity(&out) == identity(&err);
+        let out = self.output(out, stdout, names)?;
+        let err = match is_one_file {
+            true => out.try_clone().map_err(Error::io("cannot pass the output on"))?,
+            false => self.output(err, stderr, names)?,
+        };
+        command.stdout(out).stderr(err);
         Ok(())
     }
 
+    /// What a task writes to, for its output to arrive in `file`.
     fn output(
         &mut self,
+        mut file: File,
         pattern: Option<&str>,
-        own: BorrowedFd<'_>,
         names: Names<'_>,
-    ) -> Result<Stdio, Error> {
-        let file = open(&mut self.outputs, pattern, own, names)?;
-        if !self.options.has("label") {
+    ) -> Result<OwnedFd, Error> {
+        let next = Names { rank: names.rank + 1, ..names };
+        let is_shared = self.tasks > 1
+            && pattern
+                .is_none_or(|it| file_pattern::expand(it, names) == file_pattern::expand(it, next));
+        let width = (self.tasks - 1).to_string().len();
+        let prefix = self.options.has("label").then(|| format!("{:>width$}: ", names.rank));
+        if prefix.is_none() && (!is_shared || self.options.has("unbuffered")) {
             return Ok(file.into());
         }
         let (reader, writer) = io::pipe().map_err(Error::io("cannot create a pipe"))?;
-        let prefix =
-            format!("{:>width$}: ", names.rank, width = (self.tasks - 1).to_string().len());
-        let is_running = self.labellers.0.clone();
-        // If the output is closed, the task notices that at its next write.
-        let copy = move || drop((label(reader, &prefix, file), is_running));
-        thread::Builder::new().spawn(copy).map_err(Error::io("cannot label the output"))?;
+        let step = Arc::clone(&self.step.0);
+        let turn = Arc::clone(&self.turn);
+        let write = move |piece: &[u8]| {
+            let _turn = turn.lock();
+            file.write_all(piece)
+        };
+        let copier =
+            thread::Builder::new().spawn(move || Lines::new(prefix).copy(reader, &step, write));
+        self.copiers.push(copier.map_err(Error::io("cannot copy the output"))?);
         Ok(writer.into())
     }
 
@@ -112,7 +144,7 @@ impl<'a> Streams<'a> {
     pub(super) fn start_input(&mut self) {
         let mut inputs = std::mem::take(&mut self.inputs);
         thread::spawn(move || {
-            let mut chunk = vec![0; MAX_LINE_BYTES as usize];
+            let mut chunk = vec![0; MAX_LINE_BYTES];
             while !inputs.is_empty()
                 && let Ok(length @ 1..) = io::stdin().read(&mut chunk)
             {
@@ -121,21 +153,14 @@ impl<'a> Streams<'a> {
         });
     }
 
-    pub(super) fn finish(self) {
-        let (own, all_done) = self.labellers;
-        drop(own);
-        let _ = all_done.recv_timeout(LAST_OUTPUT_TIMEOUT);
-    }
-}
-
-fn label(from: PipeReader, prefix: &str, mut to: File) -> io::Result<()> {
-    let mut from = BufReader::new(from);
-    loop {
-        let mut line = prefix.as_bytes().to_vec();
-        if (&mut from).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? == 0 {
-            return Ok(());
-        }
-        line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
-        to.write_all(&line)?;
+    /// Waits until all output is written. If its reader has left, that is no error: the tasks have got SIGPIPE.
+    pub(super) async fn finish(self) -> io::Result<()> {
+        drop(self.step);
+        let join = move || {
+            let results = self.copiers.into_iter().filter_map(|copier| copier.join().ok());
+            let errors: Vec<_> = results.filter_map(Result::err).collect();
+            errors.into_iter().find(|it| it.kind() != io::ErrorKind::BrokenPipe).map_or(Ok(()), Err)
+        };
+        spawn_blocking(join).await?
     }
 }
