@@ -123,8 +123,10 @@ pub(crate) async fn yarn(
         }
         Action::Env => print_variables(&directory.running()?, &directory, output),
         Action::Down => {
+            let ended =
+                Notice::Ended { had_joined: directory.running().is_ok_and(|it| it.team.is_some()) };
             headroom_hadoop::down(&Client::connect(address).await?, &directory).await?;
-            output.either(&Notice::Ended, || Notice::Ended.to_string())
+            output.either(&ended, || ended.to_string())
         }
     }
 }

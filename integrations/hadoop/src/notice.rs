@@ -9,22 +9,66 @@ use serde::Serialize;
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Notice {
-    Fetching { version: &'static str, files: usize },
-    Launching { task_id: String, hostname: String, cpus: f64, memory_mib: u64, revocable: bool },
-    Serving { url: String, configuration: PathBuf },
-    Unauthenticated { url: String, user: String },
-    Joined { task_id: String, node_id: String },
-    SignedOff { node_id: String },
-    ManagerAway { why: String },
-    ManagerBack { url: String },
-    Warning { message: String },
-    Waiting { why: String },
-    Resizing { task_id: String, memory_mib: u64, virtual_cores: u64 },
-    Ending { task_id: String },
-    TaskEnded { task_id: String, why: String },
-    Disconnected { why: String },
-    Reconnected { framework_id: String },
-    Ended,
+    Fetching {
+        version: &'static str,
+        files: usize,
+    },
+    Launching {
+        task_id: String,
+        hostname: String,
+        cpus: f64,
+        memory_mib: u64,
+        revocable: bool,
+    },
+    Serving {
+        url: String,
+        configuration: PathBuf,
+    },
+    Unauthenticated {
+        url: String,
+        user: String,
+    },
+    Joined {
+        task_id: String,
+        node_id: String,
+    },
+    SignedOff {
+        node_id: String,
+    },
+    ManagerAway {
+        why: String,
+    },
+    ManagerBack {
+        url: String,
+    },
+    Warning {
+        message: String,
+    },
+    Waiting {
+        why: String,
+    },
+    Resizing {
+        task_id: String,
+        memory_mib: u64,
+        virtual_cores: u64,
+    },
+    Ending {
+        task_id: String,
+    },
+    TaskEnded {
+        task_id: String,
+        why: String,
+    },
+    Disconnected {
+        why: String,
+    },
+    Reconnected {
+        framework_id: String,
+    },
+    Ended {
+        #[serde(skip)]
+        had_joined: bool,
+    },
 }
 
 impl fmt::Display for Notice {
@@ -70,7 +114,10 @@ impl fmt::Display for Notice {
             Notice::Reconnected { framework_id } => {
                 write!(f, "found the running YARN, framework {framework_id}")
             }
-            Notice::Ended => write!(f, "YARN has ended"),
+            Notice::Ended { had_joined: false } => write!(f, "YARN has ended"),
+            Notice::Ended { had_joined: true } => {
+                write!(f, "the NodeManagers have left the team's YARN")
+            }
         }
     }
 }

@@ -104,7 +104,7 @@ impl<'a, F: Form> Scheduler<'a, F> {
             Err(YarnError::Client(_))
                 if !self.framework.id().is_empty() && self.is_removed().await =>
             {
-                (self.say)(Notice::Ended);
+                (self.say)(Notice::Ended { had_joined: self.running.team.is_some() });
                 Ok(())
             }
             Err(error) => Err(error),
