@@ -110,6 +110,9 @@ pub struct Attempt {
     /// It has succeeded after the signal to save its checkpoint, so it may have stopped early.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_warned: bool,
+    /// It was taken for lost before its node has reported its exit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_lost: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub eviction: Option<Eviction>,
     /// How often its task had started before, also in attempts that the history has dropped.
@@ -156,6 +159,7 @@ impl Attempt {
             stored: Stored::default(),
             continues: false,
             was_warned: false,
+            was_lost: false,
             eviction: None,
             earlier_starts: 0,
         }
@@ -238,7 +242,12 @@ impl Attempts {
                     return false;
                 }
                 let started_ms = known.started_ms.or(attempt.started_ms);
-                *known = Attempt { started_ms, earlier_starts: known.earlier_starts, ..attempt };
+                *known = Attempt {
+                    started_ms,
+                    earlier_starts: known.earlier_starts,
+                    was_lost: true,
+                    ..attempt
+                };
                 number
             } else {
                 self.push(Attempt { earlier_starts: self.starts_of(&attempt.task_id), ..attempt });

@@ -51,12 +51,14 @@ impl Job {
         let mut last = ranks.filter_map(|rank| self.attempts.last_of(&self.spec.task_id(rank)));
         let is_displaced = |attempt: &&Attempt| {
             attempt.state == TaskState::Lost
+                || attempt.was_lost
                 || matches!(attempt.reason, Reason::Preempted | Reason::AgentDraining)
         };
         let cause = last.find(is_displaced).unwrap_or(own);
         let has_asked =
             cause.signal.is_some() && cause.signal == self.spec.task(position).requeue_signal;
         let (what, is_explained) = match cause.reason {
+            _ if cause.was_lost => ("was lost with its node".to_owned(), false),
             Reason::AgentDraining => ("was stopped by a drain".to_owned(), false),
             _ if is_displaced(&cause) => (cause.describe(), !cause.message.is_empty()),
             _ if has_asked && self.spec.gang_of(position).len() > 1 => {
@@ -65,6 +67,7 @@ impl Job {
             _ if has_asked || cause.state == TaskState::Killed => {
                 ("was requeued".to_owned(), false)
             }
+            Reason::LaunchFailed => (cause.describe(), !cause.message.is_empty()),
             _ => (cause.describe(), false),
         };
         let detail = if is_explained { format!(": {}", cause.message) } else { String::new() };
