@@ -313,6 +313,40 @@ fn the_whole_job_starts_again_when_it_loses_any_node() {
     }
 }
 
+#[test]
+fn a_job_that_exits_at_the_signal_before_a_drain_is_pending() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "task.sh",
+        "trap 'exit 0' USR1; hostname > ready-$SLURM_PROCID; while :; do sleep 0.1; done\n",
+    );
+    ann.out("sbatch -N2 --signal USR1@20 --wrap 'srun sh task.sh'");
+    ann.until("[ -s ready-0 -a -s ready-1 ]");
+    cluster.operator().out(&format!("headroom drain --wait {}", ann.out("cat ready-1")));
+    ann.until("squeue -h -o %t | grep -x PD && sacct -XnP -o state | grep -x PENDING");
+}
+
+#[test]
+fn a_job_names_the_node_whose_loss_has_restarted_it() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.allocator_settings = "agent_timeout = '5s'\n".to_owned();
+    cluster.start_allocator();
+    cluster.join_both("");
+    let ann = cluster.login.shell("ann");
+    ann.out("sbatch -N2 -o out --wrap 'srun -r1 -N1 hostname > second; sleep 600'");
+    ann.until("[ -s second ]");
+    let second = ann.out("cat second");
+    let node = cluster.nodes.iter().find(|node| node.shell("root").out("hostname") == second);
+    let root = node.expect("that node").shell("root");
+    root.out("ip rule add priority 1 blackhole");
+    ann.until("squeue -h -o %t | grep -x PD");
+    root.out("ip rule delete priority 1 blackhole");
+    ann.until("grep 'starts again' out");
+    let out = ann.out("cat out");
+    assert!(out.contains(&format!("lost with its node on {second}")), "{out}");
+}
+
 fn never_starts(user: Shell<'_>, gpus: &str) {
     user.out(&format!("headroom run --queue -n waits --gpus {gpus} true"));
     user.until("headroom why waits | grep 'can never start'");
