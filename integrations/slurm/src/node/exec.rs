@@ -33,10 +33,12 @@ pub(super) fn command(program: impl AsRef<OsStr>, limits: &Limits, failure: &str
 pub(crate) fn run(arguments: &[OsString]) -> u8 {
     let [limits, failure, argv @ ..] = arguments else { return NOT_STARTED };
     let [program, arguments @ ..] = argv else { return NOT_STARTED };
+    let limits: Limits = serde_json::from_slice(limits.as_encoded_bytes()).unwrap_or_default();
     if let Ok(json) = env::var(container::VARIABLE) {
+        // The container gets those of this process.
+        let _ = limits.apply();
         return serde_json::from_str(&json).map_or(NOT_STARTED, |it| run_in(it, argv));
     }
-    let limits: Limits = serde_json::from_slice(limits.as_encoded_bytes()).unwrap_or_default();
     let mut command = process::Command::new(program);
     command.args(arguments).env("SLURM_TASK_PID", process::id().to_string());
     let error = limits.apply().map_or_else(Into::into, |()| command.exec());

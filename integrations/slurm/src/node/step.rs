@@ -28,7 +28,7 @@ use crate::{
 };
 use headroom_client::exit_code;
 use headroom_mpi::pmi::{self, PmiServer};
-use headroom_server::children;
+use headroom_server::{children, descriptors};
 use layout::{INSIDE_STEP, Layout, PART_VARIABLE, Part, Share};
 use nix::{
     sys::{
@@ -258,16 +258,18 @@ impl Step<'_> {
             self.patterns(false),
             Outputs::new(self.appends),
             layout.tasks,
-        )?;
+        );
         let mut tasks = Tasks::default();
         set_child_subreaper(true)
             .map_err(|errno| Error::io("cannot create the step")(errno.into()))?;
+        // Each task takes several descriptors here.
+        let limits = Limits::of_this_process(&["NOFILE"])?;
+        let _ = descriptors::raise();
         let failure = format!("srun: error: cannot execute {}", self.options.operands[0].display());
         let ranks = layout.ranks(self.part.position);
         tasks.singletons = Singletons::watch(dir, self.options, layout.tasks);
         for (local_rank, &rank) in ranks.iter().enumerate() {
-            let mut command =
-                exec::command(&self.options.operands[0], &Limits::default(), &failure);
+            let mut command = exec::command(&self.options.operands[0], &limits, &failure);
             command.args(&self.options.operands[1..]).process_group(0).kill_on_drop(true);
             let mut environment = self.environment(&ranks, local_rank);
             if let Some(singletons) = tasks.singletons.as_ref().filter(|_| rank == 0) {
@@ -288,13 +290,13 @@ impl Step<'_> {
         let _registered = dir
             .register(Some(process::id()), &leaders)
             .map_err(Error::io("cannot create the step"))?;
-        streams.start_input();
+        let output = streams.start()?;
         let code = self.wait(&mut tasks, server, &mut signals, limit).await;
         // As in Slurm, nothing that a task has started outlives its step.
         leaders.iter().for_each(|leader| _ = killpg(*leader, Signal::SIGKILL));
         children::kill_all();
         let written = tokio::select! {
-            written = streams.finish() => written,
+            written = output => written,
             // The reader of the output may have stopped.
             Some(_) = signals.next() => Err(io::ErrorKind::Interrupted.into()),
         };

@@ -111,10 +111,11 @@ fn the_lines_of_several_tasks_stay_whole_and_a_failed_write_fails_the_step() {
         srun seq 300000 | whole 4; srun -N1 -n2 -o file seq 300000; whole 2 < file
         srun -N1 -n2 sh -c 'printf 1; sleep 1; echo 2'; srun -N1 -n2 printf x; echo
         srun -u -N1 -n2 -o early sh -c 'printf x; until grep -q xx early; do sleep 0.1; done'
+        (ulimit -Sn 256; srun -O -N1 -n200 bash -c 'ulimit -n' | uniq -c | xargs)
         srun -N1 -n2 -o /dev/full echo lost; echo $?"#;
     assert_eq!(
         cluster.login.shell("ann").out(&job("--ntasks-per-node 2", script)),
-        "300000\n300000\n12\n12\nxx\n\
+        "300000\n300000\n12\n12\nxx\n200 256\n\
          srun: error: cannot write the output of FIRST: No space left on device (os error 28)\n1"
     );
 }

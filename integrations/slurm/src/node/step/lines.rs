@@ -1,11 +1,13 @@
 //! Copies the output of a task in whole lines, so that those of several tasks in one file are not spliced.
 
 use nix::{
+    errno::Errno,
     libc::PIPE_BUF,
     poll::{PollFd, PollFlags, PollTimeout, poll},
 };
 use std::{
-    io::{self, PipeReader, Read as _},
+    fs::File,
+    io::{self, PipeReader, Read as _, Write as _},
     os::fd::AsFd as _,
 };
 
@@ -48,30 +50,48 @@ impl Lines {
         self.held.drain(..ready);
         pieces
     }
+}
 
-    /// Ends with `from`, or when that is empty and `step` is closed: a process that cannot be killed may keep it open.
-    pub(super) fn copy(
-        mut self,
-        mut from: PipeReader,
-        step: &PipeReader,
-        mut write: impl FnMut(&[u8]) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let mut chunk = vec![0; MAX_LINE_BYTES];
-        loop {
-            // In this order, what was written before the step's end counts.
-            let mut ready =
-                [step.as_fd(), from.as_fd()].map(|it| PollFd::new(it, PollFlags::POLLIN));
-            if poll(&mut ready, PollTimeout::NONE).is_err() {
-                continue;
+/// One output of one task.
+pub(super) struct Output {
+    pub(super) from: PipeReader,
+    pub(super) lines: Lines,
+    pub(super) to: File,
+}
+
+/// Returns when all pipes have ended, or are empty and `step` is closed: a process that cannot be killed may keep one
+/// open. If the reader of an output has left, that is no error, and its tasks get SIGPIPE.
+pub(super) fn copy_all(mut copies: Vec<Output>, step: &PipeReader) -> io::Result<()> {
+    let mut chunk = vec![0; MAX_LINE_BYTES];
+    let mut result = Ok(());
+    while !copies.is_empty() {
+        // In this order, what was written before the step's end counts.
+        let pipes = [step].into_iter().chain(copies.iter().map(|copy| &copy.from));
+        let mut polled: Vec<_> =
+            pipes.map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN)).collect();
+        match poll(&mut polled, PollTimeout::NONE) {
+            Err(Errno::EINTR) => continue,
+            polled => polled?,
+        };
+        let ready: Vec<_> = polled.iter().map(|it| it.any() != Some(false)).collect();
+        let is_over = ready[0];
+        let mut ready = ready[1..].iter();
+        copies.retain_mut(|copy| {
+            let length = match ready.next() {
+                Some(true) => copy.from.read(&mut chunk).unwrap_or(0),
+                _ if is_over => 0,
+                _ => return true,
+            };
+            let pieces = copy.lines.add(&chunk[..length]);
+            let written = pieces.iter().try_for_each(|piece| copy.to.write_all(piece));
+            let goes_on = written.is_ok() && length > 0;
+            if written.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::BrokenPipe) {
+                result = written;
             }
-            let has_more = ready[1].any() != Some(false);
-            let length = if has_more { from.read(&mut chunk)? } else { 0 };
-            self.add(&chunk[..length]).iter().try_for_each(|piece| write(piece))?;
-            if length == 0 {
-                return Ok(());
-            }
-        }
+            goes_on
+        });
     }
+    result
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The standard streams of a step's tasks: files, labels, and one input for all.
 
-use super::lines::{Lines, MAX_LINE_BYTES};
+use super::lines::{self, Lines, MAX_LINE_BYTES};
 use crate::{
     error::Error,
     node::files::{self, Outputs},
@@ -11,14 +11,13 @@ use crate::{
 };
 use std::{
     fs::File,
-    io::{self, PipeReader, PipeWriter, Read as _, Write as _},
+    io::{self, PipeWriter, Read as _, Write as _},
     os::{
         fd::{AsFd as _, BorrowedFd, OwnedFd},
         unix::fs::MetadataExt as _,
     },
     process::Stdio,
-    sync::{Arc, Mutex},
-    thread::{self, JoinHandle},
+    thread,
 };
 use tokio::{process::Command, task::spawn_blocking};
 
@@ -28,11 +27,7 @@ pub(super) struct Streams<'a> {
     outputs: Outputs,
     tasks: u32,
     inputs: Vec<PipeWriter>,
-    copiers: Vec<JoinHandle<io::Result<()>>>,
-    /// The copiers read from this pipe, which is closed at the step's end.
-    step: (Arc<PipeReader>, PipeWriter),
-    /// Held for each write, so that long lines stay whole too.
-    turn: Arc<Mutex<()>>,
+    copies: Vec<lines::Output>,
 }
 
 fn named<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
@@ -69,18 +64,8 @@ impl<'a> Streams<'a> {
         patterns: [Option<&'a str>; 2],
         outputs: Outputs,
         tasks: u32,
-    ) -> Result<Self, Error> {
-        let (reader, writer) = io::pipe().map_err(Error::io("cannot create a pipe"))?;
-        Ok(Self {
-            options,
-            patterns,
-            outputs,
-            tasks,
-            inputs: Vec::new(),
-            copiers: Vec::new(),
-            step: (Arc::new(reader), writer),
-            turn: Arc::default(),
-        })
+    ) -> Self {
+        Self { options, patterns, outputs, tasks, inputs: Vec::new(), copies: Vec::new() }
     }
 
     pub(super) fn connect(&mut self, command: &mut Command, names: Names<'_>) -> Result<(), Error> {
@@ -114,7 +99,7 @@ impl<'a> Streams<'a> {
     /// What a task writes to, for its output to arrive in `file`.
     fn output(
         &mut self,
-        mut file: File,
+        file: File,
         pattern: Option<&str>,
         names: Names<'_>,
     ) -> Result<OwnedFd, Error> {
@@ -128,21 +113,14 @@ impl<'a> Streams<'a> {
             return Ok(file.into());
         }
         let (reader, writer) = io::pipe().map_err(Error::io("cannot create a pipe"))?;
-        let step = Arc::clone(&self.step.0);
-        let turn = Arc::clone(&self.turn);
-        let write = move |piece: &[u8]| {
-            let _turn = turn.lock();
-            file.write_all(piece)
-        };
-        let copier =
-            thread::Builder::new().spawn(move || Lines::new(prefix).copy(reader, &step, write));
-        self.copiers.push(copier.map_err(Error::io("cannot copy the output"))?);
+        self.copies.push(lines::Output { from: reader, lines: Lines::new(prefix), to: file });
         Ok(writer.into())
     }
 
-    /// Every task gets all input, as long as it reads.
-    pub(super) fn start_input(&mut self) {
-        let mut inputs = std::mem::take(&mut self.inputs);
+    /// Begins to copy. Await the result when the tasks have exited: it is ready when all their output is written.
+    pub(super) fn start(self) -> Result<impl Future<Output = io::Result<()>> + use<>, Error> {
+        let Self { mut inputs, copies, .. } = self;
+        // Every task gets all input, as long as it reads.
         thread::spawn(move || {
             let mut chunk = vec![0; MAX_LINE_BYTES];
             while !inputs.is_empty()
@@ -151,16 +129,11 @@ impl<'a> Streams<'a> {
                 inputs.retain_mut(|input| input.write_all(&chunk[..length]).is_ok());
             }
         });
-    }
-
-    /// Waits until all output is written. If its reader has left, that is no error: the tasks have got SIGPIPE.
-    pub(super) async fn finish(self) -> io::Result<()> {
-        drop(self.step);
-        let join = move || {
-            let results = self.copiers.into_iter().filter_map(|copier| copier.join().ok());
-            let errors: Vec<_> = results.filter_map(Result::err).collect();
-            errors.into_iter().find(|it| it.kind() != io::ErrorKind::BrokenPipe).map_or(Ok(()), Err)
-        };
-        spawn_blocking(join).await?
+        let (step, running) = io::pipe().map_err(Error::io("cannot create a pipe"))?;
+        let copying = spawn_blocking(move || lines::copy_all(copies, &step));
+        Ok(async move {
+            drop(running);
+            copying.await?
+        })
     }
 }
