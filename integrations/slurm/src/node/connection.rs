@@ -40,7 +40,7 @@ pub(super) enum Message {
     Nodes(Vec<String>),
     /// A drain or a move of this node is near.
     StopsSoon,
-    /// The first node has got SIGTERM. The others get theirs at once if the job is cancelled, but not in a drain.
+    /// This node has got SIGTERM. The others get theirs at once if the job is cancelled, but not in a drain.
     Terminated,
     /// The script has exited. A node that has been whole until now answers with the same.
     Finish,

@@ -3,6 +3,7 @@
 //! | what may fail | what follows |
 //! |---|---|
 //! | a node is preempted, drained or lost | the job engine kills the others, and starts all again |
+//! | one node gets SIGTERM with a grace period | it tells the others, because a checkpoint may need all ranks |
 //! | the script fails of that first | the node does not confirm the end, so the first one asks for a new start |
 //! | the connection of two runners | both ask for a new start; with `--no-requeue` the first one fails |
 //! | a node never reaches the first one | the job fails after a timeout, before its script has started |
@@ -121,7 +122,7 @@ pub(super) enum PeerEvent {
 /// The first node's connections to the others. A job on one node has none.
 pub(super) struct OtherNodes {
     senders: Vec<mpsc::Sender<Message>>,
-    /// With the node's position. `None`: its connection has ended.
+    /// With the node's position. `None`: its connection has ended, or it has got SIGTERM.
     messages: mpsc::Receiver<(usize, Option<Message>)>,
     lost: Option<usize>,
     is_loss_expected: bool,
@@ -133,7 +134,9 @@ impl OtherNodes {
         let forward = |(position, Connection { outgoing, mut incoming })| {
             let sender = sender.clone();
             tokio::spawn(async move {
-                while let Some(message) = incoming.recv().await {
+                while let Some(message) = incoming.recv().await
+                    && !matches!(message, Message::Terminated)
+                {
                     sender.send((position, Some(message))).await?;
                 }
                 sleep(LOSS_DELAY).await;
@@ -232,8 +235,10 @@ pub(super) async fn follow(mut first: Connection, dir: &JobDir) -> io::Result<St
             },
         }
     };
-    if matches!(stop, Stop::Broken) && !is_in_grace {
-        dir.signal(Signal::SIGTERM, Target::Steps);
+    match stop {
+        Stop::Broken if !is_in_grace => dir.signal(Signal::SIGTERM, Target::Steps),
+        Stop::Terminated => first.send(Message::Terminated).await,
+        Stop::Broken | Stop::Finished => {}
     }
     let deadline = Instant::now() + Duration::from_secs(KILL_WAIT_S);
     while (is_in_grace || !matches!(stop, Stop::Finished))
@@ -242,10 +247,21 @@ pub(super) async fn follow(mut first: Connection, dir: &JobDir) -> io::Result<St
     {
         sleep(RETRY).await;
     }
-    if matches!(stop, Stop::Finished) {
-        first.send(Message::Finish).await;
-        // The first node closes the connection when it has all answers.
-        let _ = timeout(FINISH_TIMEOUT, first.incoming.recv()).await;
+    match stop {
+        Stop::Finished => {
+            first.send(Message::Finish).await;
+            // The first node closes the connection when it has all answers.
+            let _ = timeout(FINISH_TIMEOUT, first.incoming.recv()).await;
+        }
+        // After this exit, the job engine would send the other nodes' tasks a second SIGTERM.
+        Stop::Terminated => {
+            let is_over = async {
+                while first.incoming.recv().await.is_some_and(|it| !matches!(it, Message::Finish)) {
+                }
+            };
+            let _ = timeout_at(deadline, is_over).await;
+        }
+        Stop::Broken => {}
     }
     Ok(stop)
 }

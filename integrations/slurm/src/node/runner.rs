@@ -7,7 +7,7 @@ use super::{
     files::{self, Outputs},
     gang::{self, OtherNodes, PeerEvent, Role, Stop},
     job_dir::{Allocation, JobDir, Target},
-    step_server,
+    step_list, step_server,
     time_limit::{Event, TimeLimit},
 };
 use crate::{
@@ -255,7 +255,8 @@ async fn supervise(
         }
         // A shell dies by SIGTERM at once, but its steps have their grace period too.
         let has_sent_sigterm = limit.has_expired() || is_requeued;
-        let is_in_grace = (has_sent_sigterm && dir.has_steps())
+        let is_in_grace = (has_sent_sigterm
+            && (dir.has_steps() || !step_list::all(dir).is_empty()))
             || ((has_sent_sigterm || is_terminated) && step_server::is_relaying());
         awaits_sigterm &= !(has_sent_sigterm || is_terminated);
         if let Some(status) = exit

@@ -58,13 +58,13 @@ fn tasks_keep_their_output_in_the_grace_period_and_no_node_is_blamed() {
         );
     }
     let out = ann.out("cat out");
-    assert!(!out.contains("Node failure") && !out.contains("LOST"), "{out}");
+    assert!(!out.contains("are gone") && !out.contains("LOST"), "{out}");
 }
 
-/// It counts its SIGTERMs, in a shell that has no children which could get them.
+/// Counts its SIGTERMs, and saves only when both ranks have one. One of them takes longer.
 const COUNTING_TASK: &str = r#"name=$1-$SLURM_PROCID; [ -z "$SLURM_RESTART_COUNT" ] || exit 0
     trap 'echo >> terms-$name' TERM; hostname > ready-$name
-    until [ -s terms-$name ]; do sleep 0.1; done; for second in 1 2 3; do sleep 1; done
+    until [ -s terms-$1-0 -a -s terms-$1-1 ]; do sleep 0.1; done; sleep 1; [ $SLURM_PROCID = $2 ] && sleep 3
     echo saving $name && touch saved-$name
 "#;
 
@@ -73,15 +73,16 @@ fn each_task_gets_one_sigterm_however_its_job_is_stopped() {
     let Some((cluster, _registries)) = with_image("") else { return };
     let ann = cluster.login.shell("ann");
     ann.write_file("task.sh", COUNTING_TASK);
-    for (name, options, stop) in [
-        ("a", "", "scancel ID"),
-        ("b", "--container-image base", "scancel ID"),
-        ("c", "", "scancel -s TERM ID.0"),
-        ("d", "", "drain 0"),
-        ("e", "--container-image base", "drain 1"),
+    for (name, options, stop, slow_rank) in [
+        ("a", "", "scancel ID", 1),
+        ("b", "--container-image base", "scancel ID", 0),
+        ("c", "", "scancel -s TERM ID.0", 1),
+        ("d", "", "drain 0", 1),
+        ("e", "--container-image base", "drain 1", 0),
+        ("f", "", "drain 1", 1),
     ] {
         let id = ann.out(&format!(
-            "sbatch --parsable -N2 --open-mode append -o out --wrap 'srun {options} sh task.sh {name}'"
+            "sbatch --parsable -N2 --open-mode append -o out --wrap 'srun {options} sh task.sh {name} {slow_rank}'"
         ));
         ann.until(&format!("[ -s ready-{name}-0 -a -s ready-{name}-1 ]"));
         let drained =
@@ -99,7 +100,7 @@ fn each_task_gets_one_sigterm_however_its_job_is_stopped() {
             "{options} {stop}"
         );
         if let Some(node) = drained {
-            cluster.operator().out(&format!("headroom reactivate {node}"));
+            cluster.operator().until(&format!("headroom reactivate {node}"));
         }
     }
 }

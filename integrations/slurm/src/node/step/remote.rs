@@ -75,7 +75,9 @@ pub(super) async fn relay(
             Some(Message::InputTaken) => may_send = true,
             Some(Message::Exit(code)) => return code,
             _ => {
-                note(&format!("srun: error: Node failure on {node}"));
+                note(&format!(
+                    "srun: error: the tasks on {node} are gone: they were preempted or killed, or the node has failed"
+                ));
                 return 1;
             }
         }

@@ -37,8 +37,10 @@ fn a_registry_that_stalls_holds_up_no_other() {
     let ann = cluster.laptop.shell("ann");
     let run = new_image(&cluster, "app");
     cluster.operator().out("echo stall > fault; : > requests.log");
-    ann.out("headroom run --queue -n stalled --image http://allocator:5002/library/app true");
-    ann.until("headroom why stalled | grep 'pulls the image'");
+    let login = cluster.login.shell("ann");
+    let id = login
+        .out("sbatch --parsable --container-image http://allocator:5002/library/app --wrap true");
+    login.until(&format!("headroom why {id} | tee /dev/stderr | grep 'pulls the image'"));
     ann.out(&run.replace("5002", "5000"));
     // A download is repeated when it has been silent for long, so the first one has not ended.
     assert_eq!(cluster.operator().out("grep -c bytes= requests.log || true"), "0");
