@@ -175,6 +175,7 @@ impl Attempts {
         };
         self.has_culprit = false;
         if self.max_restarts.is_none() {
+            self.report_retry(task_id);
             let lent = if *revocable { ", on lent resources" } else { "" };
             let fields =
                 json!({ "agent_id": agent_id, "hostname": hostname, "revocable": revocable });
@@ -189,6 +190,17 @@ impl Attempts {
         nodes.dedup();
         let text = format!("launching {} tasks on {}", tasks.len(), nodes.join(", "));
         self.events.detail("launching", &text, json!({ "tasks": tasks, "nodes": nodes }));
+    }
+
+    /// Without it, the output of two attempts would look like that of one.
+    fn report_retry(&self, task_id: &str) {
+        let earlier = self.seen.get(task_id).and_then(|all| all.last()).map(|seen| &seen.attempt);
+        if let Some(earlier) = earlier.filter(|it| has_run(it) && !self.events.is_json())
+            && let Some(ending) = outcome::of_attempt(earlier, false)
+        {
+            let text = format!("starting again; the last attempt has ended{}", ending.how());
+            self.events.say("retrying", &text, json!({}));
+        }
     }
 
     fn report_restarts(&mut self, restarts: u32) {
