@@ -12,6 +12,18 @@ use crate::{exit, state};
 /// The next step after the kernel has killed something for memory.
 const MORE_MEMORY: &str = "ask for more with --memory, or allow more with --limit-memory";
 
+/// The next steps that name a command's own flags.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hints {
+    pub(crate) more_memory: &'static str,
+    pub(crate) standard_input: &'static str,
+}
+
+impl Hints {
+    pub(crate) const OF_RUN: Self =
+        Self { more_memory: MORE_MEMORY, standard_input: "--stdin or -i passes it on" };
+}
+
 /// The end of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RunOutcome {

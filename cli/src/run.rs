@@ -27,7 +27,7 @@ use crate::failure::Failure;
 use crate::job::attach::{Attachment, Options};
 use crate::job::print::EventWriter;
 use crate::job::{fetch, submit};
-use crate::outcome::RunOutcome;
+use crate::outcome::{Hints, RunOutcome};
 use crate::output::{self, Output};
 use crate::signals::Signals;
 use crate::{exit, retry};
@@ -91,7 +91,7 @@ pub(crate) async fn start(
         _ => attach(&mut plan, args, &client, output).await?,
     };
     if plan.streams.is_none() && !args.stdin {
-        unread_input::warn(output);
+        unread_input::warn(plan.hints.standard_input, output);
     }
     Ok(code)
 }
@@ -126,6 +126,9 @@ async fn attach(
     }
     attachment.leave(code).await;
     let mut ending = ended?;
+    if ending.hint.as_deref() == Some(Hints::OF_RUN.more_memory) {
+        ending.hint = Some(plan.hints.more_memory.into());
+    }
     if ending.hint.is_none() && attachment.has_failed(&ending) {
         let hints = [
             missing_files::hint(args, &plan.uploads),

@@ -16,6 +16,8 @@ mod executor;
 mod executor_job;
 mod installation;
 mod job_plan;
+mod properties;
+mod uploads;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

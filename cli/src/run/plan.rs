@@ -16,6 +16,7 @@ use crate::{
         upload::{self, Upload},
     },
     job::results,
+    outcome::Hints,
     output::{self, Output},
     table,
     user::{current_user, default_user},
@@ -72,6 +73,7 @@ pub(crate) struct Plan {
     /// What the folders of `--dir` leave out.
     omissions: Vec<String>,
     reads_input: bool,
+    pub(crate) hints: Hints,
     pub(crate) task: TaskInfo,
 }
 
@@ -222,6 +224,7 @@ impl Plan {
                 ..JobTask::default()
             },
             is_repeated: false,
+            hints: Hints::OF_RUN,
             uploads,
             image_archive: args.sandbox_image.archive()?,
             learns_size: false,

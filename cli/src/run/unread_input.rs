@@ -11,9 +11,9 @@ use nix::unistd::{Whence, lseek};
 
 use crate::output::{self, Output, Tone, paint};
 
-pub(super) fn warn(output: Output) {
+pub(super) fn warn(hint: &str, output: Output) {
     if has_data() && !output.json {
-        let text = "headroom: the task has not read this command's standard input; --stdin or -i passes it on";
+        let text = format!("headroom: the task has not read this command's standard input; {hint}");
         output::note(paint(text, Tone::Attention, output.color_errors));
     }
 }

@@ -1,6 +1,11 @@
 //! The command line of Spark's `spark-submit`. Only what decides where the driver runs is read; all else passes through.
 
+use std::collections::BTreeMap;
+
 use super::error::SparkError;
+
+/// The settings of files such as `spark-defaults.conf`.
+pub(super) type Properties = BTreeMap<String, String>;
 
 /// Spark's flags without a value.
 const SWITCHES: [&str; 7] =
@@ -15,8 +20,13 @@ const FILE_FLAGS: [&str; 7] = [
     "--extra-properties-file",
     "--keytab",
 ];
-const FILE_SETTINGS: [&str; 4] =
-    ["spark.submit.pyFiles", "spark.jars", "spark.files", "spark.archives"];
+/// Each with the flag that overrides it.
+const FILE_SETTINGS: [(&str, &str); 4] = [
+    ("spark.submit.pyFiles", "--py-files"),
+    ("spark.jars", "--jars"),
+    ("spark.files", "--files"),
+    ("spark.archives", "--archives"),
+];
 /// Flags that Spark ignores with some masters, or that this command reads, with their settings.
 const SETTING_FLAGS: [(&str, &str); 2] =
     [("--num-executors", "spark.executor.instances"), ("--driver-cores", "spark.driver.cores")];
@@ -96,7 +106,7 @@ impl Submission {
         self.flags.iter().any(|(name, _)| name == flag)
     }
 
-    fn values(&self, flag: &str) -> impl Iterator<Item = &str> {
+    pub(super) fn values(&self, flag: &str) -> impl Iterator<Item = &str> {
         let named = self.flags.iter().filter(move |(name, _)| name == flag);
         named.filter_map(|(_, value)| value.as_deref())
     }
@@ -105,13 +115,26 @@ impl Submission {
         self.values(flag).last()
     }
 
-    /// From `--conf`, or else from `properties`, which is the text of `--properties-file`.
-    pub(super) fn setting<'a>(&'a self, name: &str, properties: &'a str) -> Option<&'a str> {
-        let is_separator = |letter: char| letter == '=' || letter.is_whitespace();
-        let lines = properties.lines().chain(self.values(CONF));
-        let pairs = lines.filter_map(|line| line.trim().split_once(is_separator));
-        let (_, value) = pairs.filter(|(key, _)| *key == name).last()?;
-        Some(value.trim_start_matches(is_separator))
+    fn conf(&self, name: &str) -> Option<&str> {
+        let pairs = self.values(CONF).filter_map(|pair| pair.split_once('='));
+        pairs.filter(|(key, _)| key.trim() == name).last().map(|(_, value)| value.trim())
+    }
+
+    /// From `--conf`, or else from `properties`.
+    pub(super) fn setting<'a>(&'a self, name: &str, properties: &'a Properties) -> Option<&'a str> {
+        self.conf(name).or(properties.get(name).map(String::as_str))
+    }
+
+    /// Moves the lists of files that apply from `properties` to the command line, where they can be replaced.
+    pub(super) fn add_files_of(&mut self, properties: &Properties) {
+        for (setting, flag) in FILE_SETTINGS {
+            if let Some(files) = properties.get(setting)
+                && !self.has(flag)
+                && self.conf(setting).is_none()
+            {
+                self.flags.push((CONF.to_owned(), Some(format!("{setting}={files}"))));
+            }
+        }
     }
 
     /// Replaces the name of each file that Spark is given.
@@ -129,7 +152,7 @@ impl Submission {
                 *value = replace_all(value);
             } else if let Some((name, list)) = value.split_once('=')
                 && flag == CONF
-                && FILE_SETTINGS.contains(&name)
+                && FILE_SETTINGS.iter().any(|(setting, _)| *setting == name)
             {
                 *value = format!("{name}={}", replace_all(list));
             }
@@ -215,9 +238,13 @@ mod tests {
 
     #[test]
     fn conf_counts_more_than_the_properties_file() {
-        let submission = parse("--conf a=1 --conf a=2 x.py").unwrap();
-        let setting = |name| submission.setting(name, "a 3\n# c 5\n b = 4 \n");
+        let properties = [("a", "3"), ("b", "4"), ("spark.jars", "j"), ("spark.files", "f")];
+        let properties = properties.map(|(name, value)| (name.into(), value.into())).into();
+        let mut submission = parse("--conf a=1 --conf a=2 --jars k x.py").unwrap();
+        let setting = |name| submission.setting(name, &properties);
         assert_eq!(["a", "b", "c"].map(setting), [Some("2"), Some("4"), None]);
+        submission.add_files_of(&properties);
+        assert!(words(&submission).ends_with("a=2 --jars k --conf spark.files=f x.py"));
     }
 
     #[test]

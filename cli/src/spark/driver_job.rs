@@ -1,22 +1,22 @@
 //! Runs Spark's driver as a job in the foreground, so that no node has to reach the user's machine.
 
+use std::env;
 use std::path::Path;
-use std::{env, fs};
 
 use headroom_client::{Allocators, directories, exit_code::NO_PROGRAM};
 
-use super::arguments::{Submission, size_mib};
+use super::arguments::{Properties, Submission, size_mib};
 use super::error::SparkError;
-use super::installation::{Spark, sandbox};
-use super::{driver, job_plan};
+use super::installation::{Spark, sandbox, variable};
+use super::uploads::{self, UPLOADED};
+use super::{driver, job_plan, properties};
 use crate::failure::Failure;
+use crate::outcome::Hints;
 use crate::output::{self, Output};
 use crate::retry;
 use crate::run::{self, plan::Plan, plan::invent_name};
 
 pub(super) const COMMAND: &str = "spark-driver";
-/// Begins the name of a file that was uploaded. Only the job knows the path of its sandbox.
-const UPLOADED: &str = "sandbox:";
 /// Spark's default.
 const DEFAULT_HEAP_MIB: u64 = 1024;
 /// Beside the heap, for the JVM and for Python, as Spark's defaults on Kubernetes.
@@ -25,16 +25,28 @@ const MIN_OVERHEAD_MIB: u64 = 384;
 /// How often `--supervise` starts the driver again after a failure. Preemptions do not count.
 const MAX_SUPERVISED_RETRIES: u32 = 3;
 
+const HINTS: Hints = Hints {
+    more_memory: "ask for more with --driver-memory, or for Python with --conf spark.driver.memoryOverhead=SIZE",
+    standard_input: "a driver gets it only with --deploy-mode client",
+};
+
 pub(super) async fn run(
     mut submission: Submission,
     address: &Allocators,
     output: Output,
 ) -> Result<u8, Failure> {
-    let mut flags = run_flags(&submission)?;
+    let name = submission.application.first().ok_or(SparkError::NoApplication)?;
+    let name = invent_name(submission.value("--name").unwrap_or(name));
     let image = submission.image.clone();
     let spark = if image.is_some() { None } else { Some(Spark::find()?) };
+    let settings_dir = spark.as_ref().map(Spark::settings_dir);
+    let properties = properties::read(&submission, settings_dir.as_deref())?;
+    if image.is_some() {
+        warn_of_unread_defaults(&submission);
+    }
+    submission.add_files_of(&properties);
+    let mut flags = run_flags(&name, &submission, &properties)?;
     let client = retry::connect(address, None, output).await?;
-    let properties = properties(&submission)?;
     let shares = submission.setting("spark.headroom.shareDirectory", &properties) != Some("false");
     // Which files the job has to bring depends on its placement, so its plan is made twice.
     let args = job_plan::run_args(flags.clone(), image.as_deref(), COMMAND)?;
@@ -51,18 +63,14 @@ pub(super) async fn run(
         .iter()
         .flat_map(|it| directories::home().into_iter().chain([it.clone()]))
         .collect();
-    submission.map_files(|file| match file_to_upload(file, &shared) {
-        Some((path, name)) => {
-            flags.push(format!("--upload={path}"));
-            format!("{UPLOADED}{name}")
-        }
-        None => file.to_owned(),
-    });
+    let uploads = uploads::take(&mut submission, &shared)?;
+    flags.extend(uploads.iter().map(|path| format!("--upload={}", path.display())));
     let args = job_plan::run_args(flags, image.as_deref(), COMMAND)?;
     let mut plan = Plan::of(&args)?;
     plan.policy = placed.policy;
     plan.job = placed.job;
     plan.task = placed.task;
+    plan.hints = HINTS;
     if let Some(spark) = spark {
         job_plan::inherit_installation(&mut plan, &spark.home);
     }
@@ -79,16 +87,24 @@ pub(super) async fn run(
     Ok(code)
 }
 
-fn properties(submission: &Submission) -> Result<String, SparkError> {
-    let Some(file) = submission.value("--properties-file") else { return Ok(String::new()) };
-    fs::read_to_string(file).map_err(SparkError::file("read", file))
+fn warn_of_unread_defaults(submission: &Submission) {
+    if !submission.has("--properties-file")
+        && let Some(file) = variable("SPARK_CONF_DIR").and_then(|dir| properties::defaults_in(&dir))
+    {
+        output::note(format_args!(
+            "headroom: the driver has the settings of its image; for yours, add --properties-file {}",
+            file.display()
+        ));
+    }
 }
 
 /// The flags of `headroom run` that Spark's flags stand for.
-fn run_flags(submission: &Submission) -> Result<Vec<String>, SparkError> {
-    let application = submission.application.first().ok_or(SparkError::NoApplication)?;
-    let properties = properties(submission)?;
-    let setting = |name| submission.setting(name, &properties);
+fn run_flags(
+    name: &str,
+    submission: &Submission,
+    properties: &Properties,
+) -> Result<Vec<String>, SparkError> {
+    let setting = |name| submission.setting(name, properties);
     let size = |name, flag: Option<&str>| {
         flag.or(setting(name)).map(|text| size_mib(name, text)).transpose()
     };
@@ -97,7 +113,7 @@ fn run_flags(submission: &Submission) -> Result<Vec<String>, SparkError> {
     let overhead_mib = size("spark.driver.memoryOverhead", None)?
         .unwrap_or((heap_mib * OVERHEAD_PERCENT / 100).max(MIN_OVERHEAD_MIB));
     let mut flags = vec![
-        format!("--name={}", invent_name(submission.value("--name").unwrap_or(application))),
+        format!("--name={name}"),
         format!("--cpus={}", setting("spark.driver.cores").unwrap_or("1")),
         format!("--memory={}MiB", heap_mib + overhead_mib),
         format!("--role={}", setting("spark.headroom.role").unwrap_or("*")),
@@ -110,18 +126,6 @@ fn run_flags(submission: &Submission) -> Result<Vec<String>, SparkError> {
     }
     flags.extend(submission.env.iter().map(|variable| format!("--env={variable}")));
     Ok(flags)
-}
-
-/// The path and name of a file of this machine that is in none of the `shared` directories. An absolute path that does
-/// not exist here means a file of the image.
-fn file_to_upload<'a>(file: &'a str, shared: &[String]) -> Option<(&'a str, &'a str)> {
-    let text = file.strip_prefix("file://").unwrap_or(file);
-    let path = Path::new(text);
-    let stays = match path.canonicalize() {
-        Ok(real) => shared.iter().flat_map(fs::canonicalize).any(|dir| real.starts_with(dir)),
-        Err(_) => path.is_absolute() || text.contains(":/") || text.contains('*'),
-    };
-    if stays { None } else { Some((text, path.file_name()?.to_str()?)) }
 }
 
 /// In the job: replaces this process by the driver. Returns only if that fails.

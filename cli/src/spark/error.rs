@@ -17,6 +17,10 @@ pub(super) enum SparkError {
     DeployMode(String),
     #[error("{setting} is {value:?}; write a size such as 512m or 4g")]
     Size { setting: &'static str, value: String },
+    #[error(
+        "{0} and {1} have the same name, and Spark keeps its files in one directory; rename one"
+    )]
+    SameName(PathBuf, PathBuf),
     #[error("name the application, such as etl.py")]
     NoApplication,
     #[error(
@@ -81,6 +85,7 @@ impl SparkError {
                 | Self::OtherMaster(_)
                 | Self::DeployMode(_)
                 | Self::Size { .. }
+                | Self::SameName(..)
                 | Self::NoApplication
         )
     }

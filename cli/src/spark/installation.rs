@@ -55,10 +55,14 @@ impl Spark {
         Some(Self { home: std::path::absolute(home).ok()?, version })
     }
 
+    pub(super) fn settings_dir(&self) -> PathBuf {
+        variable("SPARK_CONF_DIR").unwrap_or_else(|| self.home.join("conf"))
+    }
+
     /// Looks where Spark's scripts do.
     fn check_java(&self) -> Result<(), SparkError> {
-        let settings = variable("SPARK_CONF_DIR").unwrap_or_else(|| self.home.join("conf"));
-        let script = fs::read_to_string(settings.join("spark-env.sh")).unwrap_or_default();
+        let script =
+            fs::read_to_string(self.settings_dir().join("spark-env.sh")).unwrap_or_default();
         let problem = match variable("JAVA_HOME") {
             _ if script.contains("JAVA_HOME=") => return Ok(()),
             Some(home) if !home.join("bin/java").is_file() => {
