@@ -4,7 +4,7 @@
 //! input ends and the jobs are cancelled. If this process dies too, executors exit because their driver is gone, and
 //! the leases of waiting jobs expire.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,6 +42,7 @@ const MAX_JOBS_PER_CONNECTION: u64 = 500;
 const RESUBMIT_PAUSE: Duration = Duration::from_secs(5);
 /// How long the first executor waits before the user reads why.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
+const MAX_WARNINGS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a cancelled executor to delete its files.
@@ -72,8 +73,8 @@ struct Settings {
     role: String,
     is_lent: bool,
     shares_directory: bool,
-    /// Whether executors hand their data over when they get SIGTERM.
-    decommissions: bool,
+    /// The one at which executors hand their data over, if they do.
+    decommission_signal: Option<String>,
     image: Option<String>,
     spark_home: Option<PathBuf>,
     library_path: Option<String>,
@@ -131,11 +132,7 @@ async fn serve(mut requests: Receiver<Request>) -> Result<(), Failure> {
     let mut backend = Backend::new(settings).await?;
     send(&Event::Ready);
     let served = backend.serve(&mut requests).await;
-    let mut cancellations = JoinSet::new();
-    for job in backend.jobs.into_values() {
-        cancellations.spawn(cancel(backend.client.clone(), job));
-    }
-    let _ = timeout(CANCEL_TIMEOUT, cancellations.join_all()).await;
+    let _ = timeout(CANCEL_TIMEOUT, backend.stop()).await;
     served
 }
 
@@ -155,6 +152,8 @@ struct Backend {
     /// By the executor's ID.
     jobs: BTreeMap<String, JobSelector>,
     exits: JoinSet<(String, Exit)>,
+    /// Those that were printed.
+    warnings: BTreeSet<String>,
 }
 
 impl Backend {
@@ -205,6 +204,7 @@ impl Backend {
             submitted: 0,
             jobs: BTreeMap::new(),
             exits: JoinSet::new(),
+            warnings: BTreeSet::new(),
         })
     }
 
@@ -262,7 +262,7 @@ impl Backend {
             Err(failure) => {
                 self.exits.spawn(async move {
                     sleep(RESUBMIT_PAUSE).await;
-                    (id, Exit { cause: Cause::Cluster, message: failure.to_string() })
+                    (id, Exit::by_cluster(failure.to_string()))
                 });
                 return Ok(());
             }
@@ -311,7 +311,29 @@ impl Backend {
         }
     }
 
+    /// Cancels all executors, and waits for what they have to report.
+    async fn stop(&mut self) {
+        for job in self.jobs.values() {
+            tokio::spawn(cancel(self.client.clone(), job.clone()));
+        }
+        while !self.jobs.is_empty()
+            && let Some(Ok((id, exit))) = self.exits.join_next().await
+        {
+            self.jobs.remove(&id);
+            self.warn(&exit);
+        }
+    }
+
+    fn warn(&mut self, exit: &Exit) {
+        for warning in &exit.warnings {
+            if self.warnings.len() < MAX_WARNINGS && self.warnings.insert(warning.clone()) {
+                output::note(format_args!("headroom: {warning}"));
+            }
+        }
+    }
+
     fn exited(&mut self, id: &str, exit: &Exit) -> Result<(), Failure> {
+        self.warn(exit);
         self.jobs.remove(id);
         if let Cause::Setup { hostname } = &exit.cause
             && !self.excluded.contains(hostname)
@@ -341,9 +363,8 @@ fn run_flags(settings: &Settings) -> Vec<String> {
         flags.push("--revocable".to_owned());
     }
     // An executor that outlives its Python workers reports their tasks as failed.
-    if !settings.decommissions {
-        flags.push("--grace=0s".to_owned());
-    }
+    flags.push("--grace=0s".to_owned());
+    flags.extend(settings.decommission_signal.iter().map(|signal| format!("--signal={signal}")));
     flags
 }
 

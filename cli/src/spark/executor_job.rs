@@ -9,10 +9,10 @@ use headroom_proto::v1::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-use super::executor::CANNOT_START;
+use super::executor::{CANNOT_START, LOCAL_OUTPUT_FILE};
 use super::job_plan::NO_PROGRAM_HINT;
 use crate::client::Client;
-use crate::job_client;
+use crate::{job_client, state, table};
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,6 +36,14 @@ pub(super) enum Cause {
 pub(super) struct Exit {
     pub(super) cause: Cause,
     pub(super) message: String,
+    /// What the user has to know, and Spark does not tell.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Exit {
+    pub(super) const fn by_cluster(message: String) -> Self {
+        Self { cause: Cause::Cluster, message, warnings: Vec::new() }
+    }
 }
 
 /// Holds the job's lease until it has finished, across restarts of the allocator.
@@ -45,10 +53,7 @@ pub(super) async fn follow(client: Client, job: JobRecord) -> Exit {
         match watch(&client, selector.clone()).await {
             Ok(Some(finished)) => return describe(&client, &finished).await,
             Err(status) if status.code() == Code::NotFound => {
-                return Exit {
-                    cause: Cause::Cluster,
-                    message: format!("job {} is gone", job.name),
-                };
+                return Exit::by_cluster(format!("job {} is gone", job.name));
             }
             // A stream that breaks may have any code.
             Ok(None) | Err(_) => sleep(RECONNECT_PAUSE).await,
@@ -77,12 +82,32 @@ async fn describe(client: &Client, job: &JobRecord) -> Exit {
     }
     let log = if cause == Cause::Cluster { None } else { last_lines(client, &attempt).await };
     let hint = if has_code(&attempt, NO_PROGRAM) { NO_PROGRAM_HINT } else { "" };
-    for detail in [&result.problem, &attempt.message, &log.unwrap_or_default(), hint] {
+    let reason = if cause == Cause::Cluster { state::reason_text(attempt.reason()) } else { "" };
+    for detail in [&result.problem, reason, &attempt.message, &log.unwrap_or_default(), hint] {
         if !detail.is_empty() {
             message += &format!(": {detail}");
         }
     }
-    Exit { cause, message }
+    Exit { cause, message, warnings: warnings(client, &attempt).await }
+}
+
+async fn warnings(client: &Client, attempt: &TaskAttempt) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if attempt.memory_kills > 0 {
+        warnings.push(
+            "the kernel has killed processes of an executor for lack of memory; Python's workers have only \
+             spark.executor.memoryOverhead, so raise that"
+                .to_owned(),
+        );
+    }
+    if let Some(path) = read(client, attempt, LOCAL_OUTPUT_FILE).await.filter(|it| !it.is_empty()) {
+        warnings.push(format!(
+            "the output {} is incomplete: executors have written it to their own disks, and it is lost with them; \
+             write to a file system or store that all of them share",
+            table::clean(&String::from_utf8_lossy(&path))
+        ));
+    }
+    warnings
 }
 
 fn has_code(attempt: &TaskAttempt, exit_code: u8) -> bool {
@@ -108,23 +133,28 @@ fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
     }
 }
 
-/// Of an executor that has failed so early that its standard error is short.
-async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
+/// The beginning of a file in the executor's sandbox.
+async fn read(client: &Client, attempt: &TaskAttempt, file: &str) -> Option<Vec<u8>> {
     let request = ReadLogRequest {
         task_id: attempt.task_id.clone(),
         framework_id: attempt.framework_id.clone(),
         start_id: attempt.start_id.clone(),
-        file: "stderr".to_owned(),
+        file: file.to_owned(),
         max_bytes: MAX_LOG_BYTES,
         no_wait: true,
         ..ReadLogRequest::default()
     };
     let mut operator = client.operator();
-    let log = timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner();
-    if log.data.len() >= MAX_LOG_BYTES as usize {
+    Some(timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner().data)
+}
+
+/// Of an executor that has failed so early that its standard error is short.
+async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
+    let log = read(client, attempt, "stderr").await?;
+    if log.len() >= MAX_LOG_BYTES as usize {
         return Some(format!("see `headroom logs {}`", attempt.task_id));
     }
-    let text = String::from_utf8_lossy(&log.data);
+    let text = String::from_utf8_lossy(&log);
     let lines: Vec<_> = text.lines().map(|line| line.trim_start_matches("headroom: ")).collect();
     Some(lines[lines.len().saturating_sub(MAX_LOG_LINES)..].join("\n"))
 }

@@ -204,6 +204,58 @@ fn a_driver_job_works_in_the_shared_directory_and_returns_its_exit_code() {
 
 #[test]
 #[ignore = "cargo xtask test spark-submit"]
+fn a_supervised_driver_gets_the_files_of_patterns_and_of_its_settings_in_each_attempt() {
+    let (cluster, _registries) = with_images();
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "cd project; mkdir tables; echo 3 > tables/a.csv; echo 4 > tables/b.csv
+        echo 'FACTOR = 6' > helper.py; echo 'spark.submit.pyFiles: helper.py' > my.conf",
+    );
+    ann.write_file(
+        "project/app.py",
+        "import helper, os, pyspark\n\
+         def read(name):\n    return int(open(pyspark.SparkFiles.get(name)).read())\n\
+         if not os.path.exists('/mnt/data/again'):\n    os.mkdir('/mnt/data/again')\n    os._exit(3)\n\
+         print('result', helper.FACTOR * pyspark.SparkContext().parallelize(['a.csv', 'b.csv']).map(read).sum())\n",
+    );
+    let flags = "--supervise --num-executors 1 --files 'tables/*.csv' --properties-file my.conf";
+    let done = SparkUser::succeeds(submit(ann, &format!("--image {IMAGE} {flags} app.py")));
+    assert!(done.out.contains("result 42"), "{done:?}");
+    assert!(
+        done.err.contains("starting again; the last attempt has ended with exit code 3"),
+        "{done:?}"
+    );
+    nothing_is_left(&cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn lost_output_and_workers_without_memory_are_named() {
+    let (cluster, _registries) = with_images();
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "project/app.py",
+        "import contextlib, os, pyspark, sys\n\
+         numbers = pyspark.SparkContext().parallelize([1], 1)\n\
+         numbers.saveAsTextFile(os.path.abspath(sys.argv[1]))\n\
+         with contextlib.suppress(Exception):\n    numbers.map(lambda _, size=int(sys.argv[2]): len(b'x' * size)).sum()\n",
+    );
+    let image = "--image http://allocator:5000/spark";
+    for (flags, arguments, lost, is_short) in [
+        ("", "/tmp/result 3000000000", Some("/tmp/result"), true),
+        (image, "/data/result 1", Some("/data/result"), false),
+        (image, "shared 1", None, false),
+    ] {
+        let line =
+            format!("{flags} --num-executors 1 -c spark.task.maxFailures=1 app.py {arguments}");
+        let err = SparkUser::succeeds(submit(ann, &line)).err;
+        let named = err.split_once("headroom: the output ").and_then(|it| it.1.split(' ').next());
+        assert_eq!((named, err.contains("for lack of memory")), (lost, is_short), "{err}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
 fn a_notebook_allocates_executors_dynamically_and_leaves_none_when_it_is_killed() {
     let cluster = with_shared_home(1);
     let ann = cluster.login.shell("ann");
@@ -275,6 +327,23 @@ fn tasks_outlast_a_drain_and_the_allocator_and_no_executor_outlasts_its_driver()
     let done = SparkUser::finish(application);
     assert!(done.code != 0 && done.err.contains("the owner of its node"), "{done:?}");
     nothing_is_left(&cluster);
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn a_decommissioned_executor_finishes_its_task_before_a_drain_kills_it() {
+    let cluster = with_shared_home(1);
+    let ann = cluster.login.shell("ann");
+    let flags = "-c spark.task.maxFailures=1 -c spark.decommission.enabled=true";
+    let application = submit(ann, &format!("--num-executors 1 {flags} held.py ~/project/go"));
+    ann.until("rm project/go.begun");
+    let executor = ann.out("headroom ps | grep -o '[^ ]*-executor[^ ]*' | head -1");
+    cluster.operator().out("headroom drain node1");
+    ann.until(&format!("headroom logs {executor} 2>&1 | grep -i 'SIGPWR'"));
+    ann.out("touch project/go");
+    cluster.operator().until("headroom reactivate node1");
+    let done = SparkUser::succeeds(application);
+    assert!(done.out.contains("the sum is right") && !done.err.contains("Lost task"), "{done:?}");
 }
 
 #[test]

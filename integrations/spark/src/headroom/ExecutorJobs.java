@@ -73,7 +73,11 @@ final class ExecutorJobs implements Launcher {
             .put("role", spec.role())
             .put("is_lent", spec.isLent())
             .put("shares_directory", spec.conf.getBoolean("spark.headroom.shareDirectory", true))
-            .put("decommissions", spec.conf.getBoolean("spark.decommission.enabled", false))
+            .put(
+                "decommission_signal",
+                spec.conf.getBoolean("spark.decommission.enabled", false)
+                    ? spec.conf.get("spark.executor.decommission.signal", "PWR")
+                    : null)
             .put("image", spec.conf.get("spark.headroom.image", null))
             .put("spark_home", spec.sparkHome(null))
             .put("library_path", spec.libraryPath());
