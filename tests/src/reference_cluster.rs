@@ -16,6 +16,8 @@ use std::{
     thread,
 };
 
+use headroom_harness::cgroups::ServiceGroup;
+
 use crate::{
     Daemon, Link, Machine, Network, Shell, Workspace, can_run,
     machine::{GROUP, USERS},
@@ -179,6 +181,24 @@ impl ReferenceCluster {
     /// Moves the calling thread into the network namespace of `login`.
     pub fn enter_login_network(&self) {
         self.network.enter(1);
+    }
+
+    /// Puts the allocator's machine, and what these users start later, into an idle cgroup, because they stand for
+    /// machines with CPUs of their own. Dropping the result kills them.
+    #[must_use]
+    pub fn give_way_to_nodes(&self, users: &[Shell<'_>]) -> ServiceGroup {
+        let group = self.laptop.workspace.cgroups.create_service("others").expect("a cgroup");
+        let dir = group.dirs.iter().find(|dir| dir.join("cpu.idle").exists());
+        let dir = dir.expect("the CPU controller of Linux 5.15").display();
+        // A process may have exited meanwhile.
+        self.operator().out(&format!(
+            "echo 1 > {dir}/cpu.idle; chmod 666 {dir}/cgroup.procs
+            for pid in $(pgrep --ns $$ --nslist uts); do echo $pid > {dir}/cgroup.procs || true; done"
+        ));
+        // On cgroup v2, users cannot move into it.
+        let enter = format!("echo $$ 2> /dev/null > {dir}/cgroup.procs || chrt --idle --pid 0 $$");
+        users.iter().for_each(|user| _ = user.out(&format!("echo '{enter}' >> .profile")));
+        group
     }
 
     /// The processes of the allocator and the agents.

@@ -38,15 +38,9 @@ fn start_cluster(spark: &SparkUser) -> (ReferenceCluster, ImageRegistries) {
     for node in &cluster.nodes {
         node.hide_java_and_python();
     }
-    // So few that the users have to share them.
-    cluster.claimed_cpus = 5;
+    cluster.has_default_nodes = true;
     cluster.join_both("writable_paths = ['/mnt/data']");
     (cluster, registries)
-}
-
-/// The clients and the team's daemons stand for other machines, and must not take nginx' CPUs.
-fn give_way(shell: Shell<'_>) {
-    shell.out("echo 'chrt --idle --pid 0 $$' >> .profile");
 }
 
 /// Returns the sorted latencies, each from the time at which its request was due.
@@ -97,9 +91,13 @@ fn spark_hadoop_and_pytorch_share_nodes_with_a_web_server() {
     let spark = SparkUser::new("ann");
     let (cluster, _registries) = start_cluster(&spark);
     let [ann, bob, cat] = ["ann", "bob", "cat"].map(|user| cluster.login.shell(user));
-    [ann, bob, cat, cluster.laptop.shell("ann"), cluster.allocator.shell("eve")]
-        .into_iter()
-        .for_each(give_way);
+    let _idle = cluster.give_way_to_nodes(&[
+        ann,
+        bob,
+        cat,
+        cluster.laptop.shell("ann"),
+        cluster.allocator.shell("eve"),
+    ]);
     let owner = cluster.nodes[0].shell("root");
     owner.write_file("nginx.conf", NGINX);
     let _nginx = owner.spawn(
