@@ -20,10 +20,12 @@ fn four_nodes_run_an_image_that_one_has_copied_before_the_password_expired() {
         cluster.join(node, "");
     }
     cluster.operator().out("headroom lending off");
+    // Only one task fits on a node.
+    let cpus = if cluster.has_default_nodes { 1 } else { 40 };
     cluster.laptop.shell("ann").out(&format!(
         "base_layer; head -c 3M /dev/urandom > weights; tar -cf top.tar weights; image app base.tar top.tar
          push app team/private
-         DOCKER_CONFIG=login headroom run --queue -n all --array 1-4 -c 40 --image {PRIVATE} -e SUM=$(md5sum < weights | cut -c-32) \
+         DOCKER_CONFIG=login headroom run --queue -n all --array 1-4 -c {cpus} --image {PRIVATE} -e SUM=$(md5sum < weights | cut -c-32) \
              sh -c 'md5sum < /weights | grep -q $SUM && hostname && sleep 5'"
     ));
     cluster.operator().until("[ $(ls state/inputs | grep -c -- -) = 4 ]");
