@@ -15,7 +15,7 @@ use headroom_allocator_core::{
 };
 use headroom_client::with_resources;
 use headroom_jobs::{
-    attempt::RESTART_REASON_VARIABLE,
+    attempt::{FENCE_VARIABLE, RESTART_REASON_VARIABLE},
     context::{Peer, Peers, Rank, Start},
     engine::Engine,
     job::Job,
@@ -192,6 +192,9 @@ fn own_part(job: &Job, position: usize, argv: &[String], hostname: &str) -> v1::
         own.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
         if let Some(reason) = job.restart_reason(position) {
             own.environment.insert(RESTART_REASON_VARIABLE.to_owned(), reason);
+        }
+        if spec.gang_of(position).any(|rank| job.tasks.get(rank).was_abandoned) {
+            own.environment.insert(FENCE_VARIABLE.to_owned(), "1".to_owned());
         }
     }
     own

@@ -103,6 +103,9 @@ pub struct Task {
     pub needed_disk_mib: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub needed_inodes: u64,
+    /// One of its launches was given up without word from its node, which may only be cut off.
+    #[serde(skip_serializing_if = "is_default")]
+    pub was_abandoned: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub cron: Option<Cron>,
     #[serde(skip_serializing_if = "is_default")]
@@ -125,6 +128,7 @@ impl Task {
             banned_on: Vec::new(),
             needed_disk_mib: 0,
             needed_inodes: 0,
+            was_abandoned: false,
             cron: None,
             learned: None,
             checkpoints: None,

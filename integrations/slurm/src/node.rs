@@ -5,6 +5,7 @@ mod container;
 mod diagnosis;
 mod environment;
 pub(crate) mod exec;
+mod fence;
 mod files;
 mod gang;
 pub(crate) mod job_dir;

@@ -11,7 +11,10 @@ use crate::{
     spec::{Kind, TaskSpec},
     task::{Failures, Outcome, Phase, Stop},
 };
-use headroom_allocator_core::{tasks::Reason, time::millis};
+use headroom_allocator_core::{
+    tasks::{Reason, TaskState},
+    time::millis,
+};
 use std::{sync::Arc, time::Duration};
 
 /// A task that so many nodes cannot start is taken to be wrong itself.
@@ -29,6 +32,11 @@ pub(super) fn settle(
     let (now, job_spec) = (cx.now, Arc::clone(job.spec()));
     let spec = job_spec.task(position);
     let mut exit = Exit::of(attempt, spec);
+    if attempt.state == TaskState::Lost
+        && matches!(attempt.reason, Reason::AgentLost | Reason::AgentGone)
+    {
+        job.tasks.update(position, |task| task.was_abandoned = true);
+    }
     let is_excused = spec.checkpoint.is_some() && note_checkpoint(job, cx, position, attempt, exit);
     match job.tasks.get(position).stop {
         // The kill came too late.

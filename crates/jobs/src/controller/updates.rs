@@ -385,7 +385,13 @@ pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
                 };
                 record(job, cx, vec![lost], vec![position], Duration::MAX);
             }
-            _ => job.requeue(position),
+            Phase::Launched { agent, .. } if cx.state().agents.get(agent).is_some() => {
+                job.requeue(position);
+            }
+            _ => {
+                job.tasks.update(position, |task| task.was_abandoned = true);
+                job.requeue(position);
+            }
         }
     }
 }

@@ -48,16 +48,22 @@ pub(super) enum Role {
     Other(Connection),
 }
 
+/// The index of a task in a plain gang is that of its node, and none of an array.
+pub(super) fn find_position(job: &mut Allocation) {
+    if job.spec.summary.nodes() > 1 {
+        job.position = match job.spec.is_gang_array {
+            true => env::var("RANK").ok().and_then(|rank| rank.parse().ok()).unwrap_or_default(),
+            false => job.index.take().unwrap_or_default() as usize,
+        };
+    }
+}
+
 /// Waits until all nodes of the job have started, and adds them to `job`. Also returns the connections of steps.
 /// `None`: the job has to start again.
 pub(super) async fn assemble(job: &mut Allocation) -> Result<Option<(Role, Accepted)>, Error> {
     if job.spec.summary.nodes() == 1 {
         return Ok(Some((Role::First(OtherNodes::new(Vec::new())), mpsc::channel(1).1)));
     }
-    job.position = match job.spec.is_gang_array {
-        true => env::var("RANK").ok().and_then(|rank| rank.parse().ok()).unwrap_or_default(),
-        false => job.index.take().unwrap_or_default() as usize,
-    };
     job.addresses =
         env::var("HEADROOM_GANG_HOSTS").unwrap_or_default().split(',').map(str::to_owned).collect();
     let mut accepted = match connection::listen(job).await {

@@ -4,6 +4,7 @@ use super::{
     diagnosis,
     environment::{complete, login_environment, replace_unusable_paths},
     exec::{self, die_by},
+    fence::{self, Fence},
     files::{self, Outputs},
     gang::{self, OtherNodes, PeerEvent, Role, Stop},
     job_dir::{Allocation, JobDir, Target},
@@ -18,7 +19,7 @@ use crate::{
     syntax::time,
 };
 use headroom_client::exit_code;
-use headroom_jobs::attempt::RESTART_REASON_VARIABLE;
+use headroom_jobs::attempt::{FENCE_VARIABLE, RESTART_REASON_VARIABLE};
 use headroom_proto::jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE};
 use headroom_server::isolation_hint::{Visibility, follow_links};
 use nix::{
@@ -68,10 +69,19 @@ pub(crate) async fn run() -> Result<u8, Error> {
         supervisor: Some(Pid::parent().as_raw()),
         spec,
     };
+    gang::find_position(&mut allocation);
+    let fence = Fence::new(allocation.spec.directory.as_ref(), allocation.id());
+    // The other nodes of this start read the marker when they have joined.
+    let must_fence = allocation.position == 0 && env::var_os(FENCE_VARIABLE).is_some();
+    let fenced = must_fence.then(|| fence.write_marker(&allocation.node));
+    if let Some(Ok(())) = fenced {
+        sleep(fence::WAIT).await;
+    }
     let Some((role, steps)) = gang::assemble(&mut allocation).await? else {
         // Nothing has run yet.
         return die_by(spec::REQUEUE as i32);
     };
+    fence.watch().map_err(Error::io("cannot start a thread"))?;
     let allocation = Arc::new(allocation);
     let (dir, spec) = (Arc::new(JobDir::in_sandbox()?), &allocation.spec);
     let bin = dir.prepare(&allocation).map_err(Error::io("cannot write to the sandbox"))?;
@@ -139,8 +149,18 @@ pub(crate) async fn run() -> Result<u8, Error> {
             "headroom: job {id} starts again from its beginning, because {reason}"
         ));
     }
+    if let Some(Err(error)) = &fenced {
+        let directory = &spec.directory;
+        write_error(&format!(
+            "headroom: its last start may still run, because {directory} takes no marker: {error}"
+        ));
+    }
     let mut limit = TimeLimit::new(spec.summary.time_limit_min, spec.warning);
-    let status = match supervise(command, (&dir, &mut others), &mut limit, &mut report).await {
+    let status = supervise(command, (&dir, &mut others), &mut limit, &mut report).await;
+    if must_fence {
+        fence.remove_marker();
+    }
+    let status = match status {
         Ok(status) => status,
         Err(error) => {
             report(&format!("CANNOT START ITS SCRIPT ({error})"));

@@ -349,6 +349,36 @@ fn a_job_names_the_node_whose_loss_has_restarted_it() {
     assert!(out.contains(&format!("lost with its node on {second}")), "{out}");
 }
 
+/// Its node is cut off while the allocator runs, or while that starts again.
+#[test]
+fn a_job_on_a_node_that_is_cut_off_stops_writing_before_its_next_start() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.allocator_settings = "agent_timeout = '5s'\nagent_loss_window = '1s'\n".to_owned();
+    cluster.start_allocator();
+    cluster.join_both("");
+    let script = "#!/bin/sh\ntrap '' TERM\n\
+                  until [ -e done ]; do hostname >> writers; sleep 0.1; done &\nwait\n";
+    for restarts_allocator in [false, true] {
+        let ann = cluster.login.shell("ann");
+        ann.write_file("job.sh", script);
+        let job = ann.out("rm -f done writers; sbatch --parsable job.sh");
+        ann.until("[ -s writers ]");
+        let old = ann.out("head -1 writers");
+        let node = usize::from(old == "node2");
+        cluster.nodes[node].shell("root").out("ip rule add priority 1 blackhole");
+        if restarts_allocator {
+            cluster.start_allocator();
+        }
+        let ann = cluster.login.shell("ann");
+        ann.until(&format!("[ $(grep -cv {old} writers) -gt 20 ]"));
+        assert_eq!(ann.out("uniq writers | wc -l"), "2");
+        cluster.nodes[node].shell("root").out("ip rule delete priority 1 blackhole");
+        ann.until(&format!("headroom run --constraint @hostname={old} true"));
+        ann.out(&format!("touch done; headroom wait {job}; ! ls .headroom-restarted-*"));
+        assert_eq!(ann.out(&format!("sacct -XnP -j {job} -o state")), "COMPLETED");
+    }
+}
+
 fn never_starts(user: Shell<'_>, gpus: &str) {
     user.out(&format!("headroom run --queue -n waits --gpus {gpus} true"));
     user.until("headroom why waits | grep 'can never start'");
