@@ -13,7 +13,7 @@ pub(super) fn read(
 ) -> Result<Properties, SparkError> {
     let named = submission.value("--properties-file");
     let loads_defaults = named.is_none() || submission.has("--load-spark-defaults");
-    let defaults = settings_dir.and_then(defaults_in).filter(|_| loads_defaults);
+    let defaults = if loads_defaults { settings_dir.and_then(defaults_in) } else { None };
     let named = named.into_iter().chain(submission.values("--extra-properties-file"));
     let mut properties = Properties::new();
     for file in defaults.into_iter().chain(named.map(PathBuf::from)) {

@@ -30,10 +30,10 @@ pub(super) fn take(
             return file.to_owned();
         }
         let rename = |path: PathBuf| {
-            let Some(name) = path.file_name().filter(|_| !is_shared(&path)) else {
-                return path.display().to_string();
+            let name = match path.file_name() {
+                Some(name) if !is_shared(&path) => name.display().to_string(),
+                _ => return path.display().to_string(),
             };
-            let name = name.display().to_string();
             let first = uploads.entry(name.clone()).or_insert_with(|| path.clone());
             if first.canonicalize().ok() != path.canonicalize().ok() {
                 clash = Some(SparkError::SameName(first.clone(), path));

@@ -174,9 +174,7 @@ impl Row {
             let is_its_end = has_exited && it.signal != Some(spec::REQUEUE as i32)
                 || job.summary.no_requeue && it.has_sandbox();
             // A task that exits after the signal of a drain waits again.
-            let waits = job.record.counts.is_some_and(|counts| {
-                counts.running + counts.succeeded + counts.failed + counts.cancelled == 0
-            });
+            let waits = job.record.counts.is_some_and(|counts| counts.waiting == counts.total);
             is_its_end && !waits && index.is_none() && it.framework_id == job.record.framework_id
         });
         let (state, exit) = match state {

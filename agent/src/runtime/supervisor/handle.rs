@@ -96,9 +96,10 @@ impl SupervisorHandle {
         let fault = |source: io::Error| {
             SupervisorError::system(&self.dir, "signal the main process", source)
         };
-        let has_started = !self.dir.join(STARTING_FILE).exists() && self.is_running();
-        let main =
-            children::of(self.pid).into_iter().find(|pid| !is_init(*pid)).filter(|_| has_started);
+        if self.dir.join(STARTING_FILE).exists() || !self.is_running() {
+            return Err(fault(io::ErrorKind::NotFound.into()));
+        }
+        let main = children::of(self.pid).into_iter().find(|pid| !is_init(*pid));
         let main = main.ok_or_else(|| fault(io::ErrorKind::NotFound.into()))?;
         let signal = Signal::try_from(signal).map_err(|errno| fault(errno.into()))?;
         kill(Pid::from_raw(main), signal).map_err(|errno| fault(errno.into()))

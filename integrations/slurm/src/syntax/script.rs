@@ -44,13 +44,18 @@ pub(crate) fn directives(script: &[u8]) -> Result<Vec<OsString>, Error> {
 
 /// Quotes and backslashes work as in a shell, and `#` begins a comment.
 pub(super) fn words(line: &[u8]) -> Option<Vec<OsString>> {
-    let (mut words, mut word, mut quote) = (Vec::<Vec<u8>>::new(), None::<Vec<u8>>, None);
+    let mut words: Vec<Vec<u8>> = Vec::new();
+    let mut word: Option<Vec<u8>> = None;
+    let mut quote = None;
     let mut bytes = line.iter().copied();
     while let Some(byte) = bytes.next() {
         match (byte, quote) {
             (b'\\', _) => word.get_or_insert_default().extend(bytes.next()),
             (_, Some(open)) if byte == open => quote = None,
-            (b'"' | b'\'', None) => (quote, word) = (Some(byte), word.or(Some(Vec::new()))),
+            (b'"' | b'\'', None) => {
+                quote = Some(byte);
+                word.get_or_insert_default();
+            }
             (b'#', None) if !ends_with_registry(words.last(), word.as_deref()) => break,
             (_, None) if byte.is_ascii_whitespace() => words.extend(word.take()),
             _ => word.get_or_insert_default().push(byte),
