@@ -5,7 +5,7 @@
 //! | `spark-submit` | at the user | becomes Spark's driver, or submits a job for it |
 //! | `spark-driver` | in that job | becomes Spark's driver |
 //! | `spark-backend` | beside the driver, started by the plug-in (`integrations/spark`) | submits a job for each executor |
-//! | `spark-executor` | in each of those jobs | checks its node or image, and runs Spark's executor |
+//! | `spark-executor` | in each of those jobs | checks its node or image, and becomes Spark's executor |
 
 mod arguments;
 mod backend;
@@ -16,7 +16,7 @@ mod executor;
 mod executor_job;
 mod installation;
 mod job_plan;
-mod local_output;
+mod plugin;
 mod properties;
 mod uploads;
 
@@ -116,10 +116,7 @@ pub(crate) fn run_internal(arguments: &[OsString]) -> Option<u8> {
     }
     let (failure, code) = match Internal::parse_from(arguments) {
         Internal::Backend => return Some(backend::run()),
-        Internal::Executor(args) => match executor::run(&args) {
-            Ok(code) => return Some(code),
-            Err(error) => (error.into(), executor::CANNOT_START),
-        },
+        Internal::Executor(args) => (executor::exec(&args).into(), executor::CANNOT_START),
         Internal::Driver { directory, arguments } => {
             let failure = match sign_in::resolve(None) {
                 Ok(address) => driver_job::exec(directory.as_deref(), &arguments, &address).into(),

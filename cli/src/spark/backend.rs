@@ -4,7 +4,7 @@
 //! input ends and the jobs are cancelled. If this process dies too, executors exit because their driver is gone, and
 //! the leases of waiting jobs expire.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,7 +42,6 @@ const MAX_JOBS_PER_CONNECTION: u64 = 500;
 const RESUBMIT_PAUSE: Duration = Duration::from_secs(5);
 /// How long the first executor waits before the user reads why.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
-const MAX_WARNINGS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a cancelled executor to delete its files.
@@ -152,8 +151,7 @@ struct Backend {
     /// By the executor's ID.
     jobs: BTreeMap<String, JobSelector>,
     exits: JoinSet<(String, Exit)>,
-    /// Those that were printed.
-    warnings: BTreeSet<String>,
+    has_warned_of_memory: bool,
 }
 
 impl Backend {
@@ -204,7 +202,7 @@ impl Backend {
             submitted: 0,
             jobs: BTreeMap::new(),
             exits: JoinSet::new(),
-            warnings: BTreeSet::new(),
+            has_warned_of_memory: false,
         })
     }
 
@@ -325,10 +323,12 @@ impl Backend {
     }
 
     fn warn(&mut self, exit: &Exit) {
-        for warning in &exit.warnings {
-            if self.warnings.len() < MAX_WARNINGS && self.warnings.insert(warning.clone()) {
-                output::note(format_args!("headroom: {warning}"));
-            }
+        if exit.has_lacked_memory && !self.has_warned_of_memory {
+            self.has_warned_of_memory = true;
+            output::note(format_args!(
+                "headroom: the kernel has killed processes of an executor for lack of memory; Python's workers \
+                 have only spark.executor.memoryOverhead, so raise that"
+            ));
         }
     }
 

@@ -1,14 +1,12 @@
 //! Starts Spark's driver on this machine, with the plug-in.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{self, Write as _};
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 use std::os::fd::IntoRawFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{self, Command};
-use std::{env, fs};
+use std::{env, io};
 
 use headroom_allocator_core::names::shell_word;
 use headroom_client::Allocators;
@@ -19,11 +17,10 @@ use super::arguments::{IMAGE_SETTING, Submission};
 use super::error::SparkError;
 use super::installation::{Spark, sandbox, variable};
 use super::job_plan::OWN_BINARY;
+use super::plugin;
 use crate::failure::Failure;
 use crate::output::Output;
 
-/// It is in the binary, so that it is wherever that is: on a laptop, and in any image.
-const PLUGIN: &[u8] = include_bytes!("../../../integrations/spark/prebuilt/headroom-spark.jar");
 /// Without an address, the plug-in has `spark-backend` submit its executors.
 const MASTER: &str = "spark+headroom://";
 pub(super) const ADDRESS: &str = "HEADROOM_ADDRESS";
@@ -42,11 +39,7 @@ pub(super) fn exec(submission: &Submission, address: &Allocators) -> SparkError 
 
 fn command(submission: &Submission, address: &Allocators) -> Result<Command, SparkError> {
     let spark = Spark::find()?;
-    // One that was installed by hand comes first on the class path.
-    let installed = spark.home.join("jars/headroom-spark.jar");
-    if fs::read(&installed).is_ok_and(|bytes| bytes != PLUGIN) {
-        return Err(SparkError::OtherPlugin(installed));
-    }
+    plugin::check_installed(&spark)?;
     let mut command = spark.command("spark-submit");
     command.args(arguments(submission)).envs(environment(submission, address)?);
     Ok(command)
@@ -77,15 +70,9 @@ fn environment(
     submission: &Submission,
     address: &Allocators,
 ) -> Result<BTreeMap<&'static str, String>, SparkError> {
-    // As an agent, the plug-in gets onto the class path without replacing the user's own settings for that.
-    let options = format!(
-        "{} \"-javaagent:{}\"",
-        env::var("SPARK_SUBMIT_OPTS").unwrap_or_default(),
-        write_plugin()?.display()
-    );
     let binary = own_binary(submission.prints_env).map_err(SparkError::file("open", OWN_BINARY))?;
     let mut variables = BTreeMap::from([
-        ("SPARK_SUBMIT_OPTS", options.trim_start().to_owned()),
+        ("SPARK_SUBMIT_OPTS", plugin::java_options("SPARK_SUBMIT_OPTS", "")?),
         ("HEADROOM_BINARY", binary.display().to_string()),
     ]);
     // The variable may have more than is ever printed of an address, such as a password.
@@ -107,25 +94,6 @@ fn environment(
         variables.insert("PYSPARK_PYTHON", "python3".to_owned());
     }
     Ok(variables)
-}
-
-fn write_plugin() -> Result<PathBuf, SparkError> {
-    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(env::home_dir()?.join(".cache")));
-    let dir = sandbox().or(cache).unwrap_or_default().join("headroom");
-    let mut hash = DefaultHasher::new();
-    PLUGIN.hash(&mut hash);
-    let jar = dir.join(format!("headroom-spark-{:016x}.jar", hash.finish()));
-    let write = || {
-        fs::create_dir_all(&dir)?;
-        // Another driver may be reading it.
-        let mut file = tempfile::NamedTempFile::new_in(&dir)?;
-        file.write_all(PLUGIN)?;
-        file.persist(&jar).map(drop).map_err(io::Error::from)
-    };
-    if !fs::read(&jar).is_ok_and(|bytes| bytes == PLUGIN) {
-        write().map_err(SparkError::file("write", &jar))?;
-    }
-    Ok(jar)
 }
 
 /// A path by which the driver can run this binary. `is_printed`: this process does not become the driver.

@@ -1,38 +1,25 @@
 //! Starts an executor in its job. What would keep it from working is found before Java starts, and has a clear message.
 
+use std::env;
+use std::io;
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, SystemTime};
-use std::{env, fs, io, thread};
+use std::time::Duration;
 
 use clap::Args;
-use headroom_client::exit_code;
 use headroom_server::isolation_hint::Visibility;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use signal_hook::{iterator::Signals, low_level::emulate_default_handler};
 
 use super::driver::ADDRESS_VARIABLES;
 use super::error::SparkError;
 use super::installation::{Spark, sandbox, variable};
-use super::local_output;
+use super::plugin;
 
 pub(super) const COMMAND: &str = "spark-executor";
 /// The exit code if no executor of this application can work on this node: `EX_CONFIG` of sysexits.h.
 pub(super) const CANNOT_START: u8 = 78;
-/// In the sandbox: the path of an output that is lost with this executor.
-pub(super) const LOCAL_OUTPUT_FILE: &str = "spark-local-output";
-/// The one for decommissioning reaches only the task's main process.
-const FORWARDED: [Signal; 6] = [
-    Signal::SIGHUP,
-    Signal::SIGINT,
-    Signal::SIGPWR,
-    Signal::SIGTERM,
-    Signal::SIGUSR1,
-    Signal::SIGUSR2,
-];
+const JAVA_OPTIONS: &str = "SPARK_EXECUTOR_OPTS";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
@@ -53,29 +40,14 @@ pub(super) struct ExecutorArgs {
     arguments: Vec<String>,
 }
 
-/// Runs the executor, and ends as that has.
-pub(super) fn run(args: &ExecutorArgs) -> Result<u8, SparkError> {
-    let started = SystemTime::now();
-    let mut command = command(args)?;
-    let program = PathBuf::from(command.get_program());
-    let failed = || SparkError::file("run", &program);
-    let mut signals = Signals::new(FORWARDED.map(|it| it as i32)).map_err(failed())?;
-    let mut executor = command.spawn().map_err(failed())?;
-    let pid = Pid::from_raw(executor.id() as i32);
-    let forwarding = signals.handle();
-    thread::spawn(move || {
-        signals.forever().for_each(|it| _ = kill(pid, Signal::try_from(it).ok()))
-    });
-    let status = executor.wait().map_err(failed())?;
-    forwarding.close();
-    if let Some((sandbox, output)) = sandbox().zip(local_output::find(started)) {
-        let _ = fs::write(sandbox.join(LOCAL_OUTPUT_FILE), output.as_os_str().as_encoded_bytes());
+/// Replaces this process by the executor. Returns only if that fails.
+pub(super) fn exec(args: &ExecutorArgs) -> SparkError {
+    match command(args) {
+        Ok(mut command) => {
+            SparkError::file("run", command.get_program().to_owned())(command.exec())
+        }
+        Err(error) => error,
     }
-    let Some(signal) = status.signal() else {
-        return Ok(exit_code::of_exit(status.code().unwrap_or(1)));
-    };
-    let _ = emulate_default_handler(signal);
-    Ok(exit_code::of_signal(signal))
 }
 
 fn command(args: &ExecutorArgs) -> Result<Command, SparkError> {
@@ -92,6 +64,10 @@ fn command(args: &ExecutorArgs) -> Result<Command, SparkError> {
     };
     let mut command = spark.command("spark-class");
     command.args(&args.arguments).args(["--hostname", &address]);
+    // An image may have another release's plug-in, which would take the executor for a driver.
+    if plugin::check_installed(&spark).is_ok() {
+        command.env(JAVA_OPTIONS, plugin::java_options(JAVA_OPTIONS, "=executor")?);
+    }
     command.envs(ADDRESS_VARIABLES.map(|name| (name, &address)));
     for (name, first) in [("PYTHONPATH", &args.directory), ("LD_LIBRARY_PATH", &args.library_path)]
     {

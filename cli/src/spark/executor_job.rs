@@ -9,10 +9,10 @@ use headroom_proto::v1::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-use super::executor::{CANNOT_START, LOCAL_OUTPUT_FILE};
+use super::executor::CANNOT_START;
 use super::job_plan::NO_PROGRAM_HINT;
 use crate::client::Client;
-use crate::{job_client, state, table};
+use crate::{job_client, state};
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,13 +36,13 @@ pub(super) enum Cause {
 pub(super) struct Exit {
     pub(super) cause: Cause,
     pub(super) message: String,
-    /// What the user has to know, and Spark does not tell.
-    pub(super) warnings: Vec<String>,
+    /// The kernel has killed some of its processes, which Spark does not tell.
+    pub(super) has_lacked_memory: bool,
 }
 
 impl Exit {
     pub(super) const fn by_cluster(message: String) -> Self {
-        Self { cause: Cause::Cluster, message, warnings: Vec::new() }
+        Self { cause: Cause::Cluster, message, has_lacked_memory: false }
     }
 }
 
@@ -88,26 +88,7 @@ async fn describe(client: &Client, job: &JobRecord) -> Exit {
             message += &format!(": {detail}");
         }
     }
-    Exit { cause, message, warnings: warnings(client, &attempt).await }
-}
-
-async fn warnings(client: &Client, attempt: &TaskAttempt) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if attempt.memory_kills > 0 {
-        warnings.push(
-            "the kernel has killed processes of an executor for lack of memory; Python's workers have only \
-             spark.executor.memoryOverhead, so raise that"
-                .to_owned(),
-        );
-    }
-    if let Some(path) = read(client, attempt, LOCAL_OUTPUT_FILE).await.filter(|it| !it.is_empty()) {
-        warnings.push(format!(
-            "the output {} is incomplete: executors have written it to their own disks, and it is lost with them; \
-             write to a file system or store that all of them share",
-            table::clean(&String::from_utf8_lossy(&path))
-        ));
-    }
-    warnings
+    Exit { cause, message, has_lacked_memory: attempt.memory_kills > 0 }
 }
 
 fn has_code(attempt: &TaskAttempt, exit_code: u8) -> bool {
@@ -133,24 +114,19 @@ fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
     }
 }
 
-/// The beginning of a file in the executor's sandbox.
-async fn read(client: &Client, attempt: &TaskAttempt, file: &str) -> Option<Vec<u8>> {
+/// Of an executor that has failed so early that its standard error is short.
+async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
     let request = ReadLogRequest {
         task_id: attempt.task_id.clone(),
         framework_id: attempt.framework_id.clone(),
         start_id: attempt.start_id.clone(),
-        file: file.to_owned(),
+        file: "stderr".to_owned(),
         max_bytes: MAX_LOG_BYTES,
         no_wait: true,
         ..ReadLogRequest::default()
     };
     let mut operator = client.operator();
-    Some(timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner().data)
-}
-
-/// Of an executor that has failed so early that its standard error is short.
-async fn last_lines(client: &Client, attempt: &TaskAttempt) -> Option<String> {
-    let log = read(client, attempt, "stderr").await?;
+    let log = timeout(LOG_TIMEOUT, operator.read_log(request)).await.ok()?.ok()?.into_inner().data;
     if log.len() >= MAX_LOG_BYTES as usize {
         return Some(format!("see `headroom logs {}`", attempt.task_id));
     }

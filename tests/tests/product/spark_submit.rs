@@ -230,28 +230,58 @@ fn a_supervised_driver_gets_the_files_of_patterns_and_of_its_settings_in_each_at
 
 #[test]
 #[ignore = "cargo xtask test spark-submit"]
-fn lost_output_and_workers_without_memory_are_named() {
+fn output_that_would_be_lost_fails_its_job() {
     let (cluster, _registries) = with_images();
     let ann = cluster.login.shell("ann");
     ann.write_file(
         "project/app.py",
-        "import contextlib, os, pyspark, sys\n\
-         numbers = pyspark.SparkContext().parallelize([1], 1)\n\
-         numbers.saveAsTextFile(os.path.abspath(sys.argv[1]))\n\
-         with contextlib.suppress(Exception):\n    numbers.map(lambda _, size=int(sys.argv[2]): len(b'x' * size)).sum()\n",
+        "import os, sys
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.config('spark.sql.sources.partitionOverwriteMode', 'dynamic').getOrCreate()
+rows = spark.range(4, numPartitions=2).selectExpr('id', 'id % 2 as odd')
+writers = {
+    'text': rows.rdd.saveAsTextFile,
+    'csv': rows.write.csv,
+    'parquet': rows.write.mode('overwrite').partitionBy('odd').parquet,
+}
+for root in sys.argv[1:]:
+    for name, write in writers.items():
+        try:
+            write(os.path.abspath(f'{root}/{name}'))
+            print(root, 'written')
+        except Exception as error:
+            print(root, 'refused' if 'would be lost' in str(error) else error)
+rows.write.json('/tmp/last')
+",
     );
     let image = "--image http://allocator:5000/spark";
-    for (flags, arguments, lost, is_short) in [
-        ("", "/tmp/result 3000000000", Some("/tmp/result"), true),
-        (image, "/data/result 1", Some("/data/result"), false),
-        (image, "shared 1", None, false),
-    ] {
-        let line =
-            format!("{flags} --num-executors 1 -c spark.task.maxFailures=1 app.py {arguments}");
-        let err = SparkUser::succeeds(submit(ann, &line)).err;
-        let named = err.split_once("headroom: the output ").and_then(|it| it.1.split(' ').next());
-        assert_eq!((named, err.contains("for lack of memory")), (lost, is_short), "{err}");
+    for (flags, lost, shared) in [("", "/tmp/result", "home"), (image, "/data/result", "/mnt/data")]
+    {
+        let line = format!("{flags} --num-executors 1 app.py {lost} {shared}");
+        let done = SparkUser::finish(submit(ann, &line));
+        let count = |line: String| done.out.lines().filter(|it| *it == line).count();
+        let counts = (count(format!("{lost} refused")), count(format!("{shared} written")));
+        assert!(counts == (3, 3) && done.code == 1, "{done:?}");
+        assert!((done.out + &done.err).contains("does not see the driver's /tmp/last"));
     }
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn workers_without_memory_are_named_and_the_check_of_output_can_be_turned_off() {
+    let cluster = with_shared_home(1);
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "project/app.py",
+        "import contextlib, pyspark\n\
+         numbers = pyspark.SparkContext().parallelize([3_000_000_000], 1)\n\
+         numbers.saveAsTextFile('/tmp/result')\n\
+         with contextlib.suppress(Exception):\n    numbers.map(lambda size: len(b'x' * size)).sum()\n",
+    );
+    let line =
+        "--num-executors 1 -c spark.task.maxFailures=1 -c spark.headroom.checkOutput=false app.py";
+    let err = SparkUser::succeeds(submit(ann, line)).err;
+    assert!(err.contains("for lack of memory"), "{err}");
 }
 
 #[test]

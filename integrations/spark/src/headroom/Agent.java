@@ -1,18 +1,23 @@
 package headroom;
 
+import java.lang.instrument.Instrumentation;
 import java.security.SecureRandom;
 import java.util.Base64;
 
 /**
- * Sets defaults before Spark starts, if {@code headroom spark-submit} loads the plug-in as a Java agent. Spark reads
- * system properties first, so all of the user's settings count more.
+ * Runs before Spark starts, if {@code headroom spark-submit} loads the plug-in as a Java agent. In the driver it sets
+ * defaults. Spark reads system properties first, so all of the user's settings count more.
  */
 public final class Agent {
     private static final int SECRET_BYTES = 32;
 
     private Agent() { }
 
-    public static void premain(String arguments) {
+    public static void premain(String arguments, Instrumentation instrumentation) {
+        if ("executor".equals(arguments)) {
+            instrumentation.addTransformer(new CommitterHook());
+            return;
+        }
         // Made here, it is on no command line and in no file. Spark hides it in its UI and event log because of its name.
         byte[] secret = new byte[SECRET_BYTES];
         new SecureRandom().nextBytes(secret);
