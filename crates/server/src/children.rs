@@ -31,8 +31,7 @@ fn pids_of(process: impl Display) -> Vec<i32> {
 }
 
 /// Those of this process, by their numbers in its PID namespace. That need not be the one of `/proc`.
-#[must_use]
-pub fn own() -> Vec<Pid> {
+fn own() -> Vec<Pid> {
     let Some(depth) = pids_of("self").len().checked_sub(1) else { return Vec::new() };
     let pids = of("self").into_iter().filter_map(|child| pids_of(child).get(depth).copied());
     pids.map(Pid::from_raw).collect()

@@ -34,7 +34,7 @@ use nix::{
     sys::{
         prctl::set_child_subreaper,
         signal::{Signal, killpg},
-        wait::{WaitPidFlag, waitpid},
+        wait::{Id, WaitPidFlag, waitid, waitpid},
     },
     unistd::Pid,
 };
@@ -360,9 +360,10 @@ impl Step<'_> {
                     }
                     signal => tasks.signal(signal),
                 },
-                _ = exits.recv() => tasks.reap_orphans(),
+                _ = exits.recv() => {}
                 () = sleep(limit.tick()) => {}
             }
+            tasks.reap_orphans();
             if let Some(singletons) = tasks.singletons.take_if(|it| it.has_found_one()) {
                 note(&singletons.message());
                 if singletons.is_fatal {
@@ -436,9 +437,12 @@ impl Tasks {
 
     /// Processes whose parents have exited become children of this one.
     fn reap_orphans(&self) {
-        let is_task = |pid: &Pid| self.leaders.values().any(|leader| leader == pid);
-        for orphan in children::own().into_iter().filter(|pid| !is_task(pid)) {
-            let _ = waitpid(orphan, Some(WaitPidFlag::WNOHANG));
+        let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+        // A task hides those behind it until tokio has reaped it, which wakes the caller again.
+        while let Some(exited) = waitid(Id::All, peek).ok().and_then(|status| status.pid())
+            && !self.leaders.values().any(|leader| *leader == exited)
+        {
+            let _ = waitpid(exited, Some(WaitPidFlag::WNOHANG));
         }
     }
 
