@@ -13,13 +13,15 @@ use crate::{
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{
-    CancelJobRequest, JobRecord, ReadJobLogRequest, TaskAttempt, WaitJobRequest, exec_input::Input,
+    CancelJobRequest, JobRecord, ReadJobLogRequest, TaskAttempt, TaskState, WaitJobRequest,
+    WhyRequest, exec_input::Input,
 };
 use nix::sys::{
     signal::Signal,
     stat::{SFlag, fstat},
 };
 use std::{
+    convert::Infallible,
     ffi::OsString,
     io::{self, Read as _, Write},
     path::Path,
@@ -39,6 +41,7 @@ const OWN_REFUSED: Table =
     "pty multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
 const POLL_MS: u64 = 100;
 const QUIET_WAIT: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn run(
@@ -123,6 +126,7 @@ async fn run_job(
         JobSpec { arguments: arguments.collect(), command, awaits_stdin, ..JobSpec::default() };
     request.no_requeue = true;
     let spec = submission::describe(options, &request, &name, spec)?;
+    let has_image = !spec.image.is_empty();
     let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
     let job = submission::submit(cluster, options, &mut request, spec).await?;
     watch(job.number, job.submitted_ms);
@@ -139,6 +143,7 @@ async fn run_job(
     let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, options.has("quiet")));
     let done = tokio::select! {
         done = &mut following => done,
+        never = report_pull(cluster, &job), if has_image && !options.has("quiet") => match never {},
         () = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {}, _ = hangup.recv() => {} } } => {
             note(&format!("srun: cancelling job {}", job.number));
             // It may have finished meanwhile.
@@ -156,6 +161,26 @@ async fn run_job(
         let _ = cancel().await;
     }
     done
+}
+
+/// Says how far the job's image is, until its task has started.
+async fn report_pull(cluster: &Cluster, job: &JobRecord) -> Infallible {
+    let task = WaitJobRequest { job: Some(selector(job, first_rank(job))), timeout_ms: Some(0) };
+    let why = WhyRequest { subject: format!("#{}", job.number) };
+    loop {
+        sleep(PROGRESS_INTERVAL).await;
+        let found = cluster.call(async |client| client.jobs().wait_job(task.clone()).await).await;
+        match found.ok().and_then(|found| found.task?.attempts.pop()).map(|it| it.state()) {
+            None => continue,
+            Some(TaskState::Staging) => {}
+            Some(_) => return std::future::pending().await,
+        }
+        if let Ok(why) = cluster.call(async |client| client.operator().why(why.clone()).await).await
+            && why.waiting
+        {
+            note(&format!("srun: {}", why.summary));
+        }
+    }
 }
 
 /// Copies the job's output, and returns its exit code.

@@ -41,6 +41,9 @@ fn a_registry_that_stalls_holds_up_no_other() {
     let id = login
         .out("sbatch --parsable --container-image http://allocator:5002/library/app --wrap true");
     login.until(&format!("headroom why {id} | tee /dev/stderr | grep 'pulls the image'"));
+    let _srun = login
+        .spawn("exec srun --container-image http://allocator:5002/library/app true 2> progress");
+    login.until("grep '^srun: node1 pulls the image' progress");
     ann.out(&run.replace("5002", "5000"));
     // A download is repeated when it has been silent for long, so the first one has not ended.
     assert_eq!(cluster.operator().out("grep -c bytes= requests.log || true"), "0");
