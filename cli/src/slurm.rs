@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use headroom_client::Allocators;
-use headroom_slurm::{COMMANDS, Installed};
+use headroom_slurm::{COMMANDS, Installed, Watchdog};
 use serde_json::json;
 
 use crate::failure::Failure;
@@ -49,9 +49,8 @@ pub(crate) fn run_command(arguments: &[OsString]) -> Option<u8> {
     if headroom_slurm::owns_job(name) && address().is_ok_and(|it| watchdog::start(&it)) {
         return Some(0);
     }
-    let code = headroom_slurm::run(name, rest, address, watchdog::watch);
-    watchdog::dismiss();
-    Some(code)
+    let watchdog = Watchdog { watch: watchdog::watch, dismiss: watchdog::dismiss };
+    Some(headroom_slurm::run(name, rest, address, watchdog))
 }
 
 fn address() -> Result<Allocators, String> {

@@ -63,13 +63,20 @@ pub fn owns_job(command: &str) -> bool {
     command == "srun" && node::job_dir::JobDir::of_this_job().is_none()
 }
 
-/// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator, and `watch`
-/// with the number and submission time of the job that it [owns](owns_job).
+/// Cancels the job that a command [owns](owns_job), if the command ends without having seen to that.
+#[derive(Clone, Copy)]
+pub struct Watchdog {
+    /// Takes the job's number and submission time.
+    pub watch: fn(u64, u64),
+    pub dismiss: fn(),
+}
+
+/// Runs a command, and returns its exit code. `address` is called only if the command needs the allocator.
 pub fn run(
     command: &str,
     arguments: &[OsString],
     address: fn() -> Result<Allocators, String>,
-    watch: fn(u64, u64),
+    watchdog: Watchdog,
 ) -> u8 {
     if command == node::EXEC {
         return node::exec::run(arguments);
@@ -78,7 +85,7 @@ pub fn run(
     let done = runtime.map_err(Error::io("cannot start")).and_then(|runtime| {
         let cluster = Cluster::new(address);
         let running: Pin<Box<dyn Future<Output = _>>> =
-            Box::pin(dispatch(command, arguments, &cluster, watch));
+            Box::pin(dispatch(command, arguments, &cluster, watchdog));
         let done = runtime.block_on(running);
         // A thread may be reading standard input.
         runtime.shutdown_background();
@@ -91,7 +98,7 @@ async fn dispatch(
     command: &str,
     arguments: &[OsString],
     cluster: &Cluster,
-    watch: fn(u64, u64),
+    watchdog: Watchdog,
 ) -> Result<u8, Error> {
     match command {
         "sacct" => sacct::run(arguments, cluster).await,
@@ -102,7 +109,7 @@ async fn dispatch(
         "scontrol" => scontrol::run(arguments, cluster).await,
         "sinfo" => sinfo::run(arguments, cluster).await,
         "squeue" => squeue::run(arguments, cluster).await,
-        "srun" => srun::run(arguments, cluster, watch).await,
+        "srun" => srun::run(arguments, cluster, watchdog).await,
         node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
         node::SIGNAL => node::job_dir::signal(arguments),
         node::LIST_STEPS => node::step_list::print_all(),

@@ -2,6 +2,7 @@
 
 use super::{common, variables};
 use crate::{
+    Watchdog,
     cluster::{Cluster, first_rank, selector, task_id},
     error::{Error, note, print},
     job::{Filter, Job, State},
@@ -47,7 +48,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub(crate) async fn run(
     arguments: &[OsString],
     cluster: &Cluster,
-    watch: fn(u64, u64),
+    watchdog: Watchdog,
 ) -> Result<u8, Error> {
     let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_REFUSED, step::CONTAINER_FLAG];
     let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
@@ -65,7 +66,7 @@ pub(crate) async fn run(
         None if options.has("jobid") => Err(Error::Usage(
             "--jobid works only inside that job; `headroom exec` enters one".into(),
         )),
-        None => run_job(arguments, &options, request, cluster, watch).await,
+        None => run_job(arguments, &options, request, cluster, watchdog).await,
     }
 }
 
@@ -109,7 +110,7 @@ async fn run_job(
     options: &Options,
     mut request: Request,
     cluster: &Cluster,
-    watch: fn(u64, u64),
+    watchdog: Watchdog,
 ) -> Result<u8, Error> {
     let command = options.operands[0].display().to_string();
     let name = Path::new(&command).file_name().unwrap_or_default().display().to_string();
@@ -129,7 +130,7 @@ async fn run_job(
     let has_image = !spec.image.is_empty();
     let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
     let job = submission::submit(cluster, options, &mut request, spec).await?;
-    watch(job.number, job.submitted_ms);
+    (watchdog.watch)(job.number, job.submitted_ms);
     let (mut interrupt, mut terminate, mut hangup) = (
         listen(SignalKind::interrupt())?,
         listen(SignalKind::terminate())?,
@@ -156,9 +157,9 @@ async fn run_job(
             }
         }
     };
-    if done.is_err() {
-        // Nobody reads its output any more.
-        let _ = cancel().await;
+    // After an error, nobody reads its output any more.
+    if done.is_ok() || !matches!(cancel().await, Err(Error::Unreachable(_))) {
+        (watchdog.dismiss)();
     }
     done
 }
