@@ -12,8 +12,13 @@ const IMAGE: &str = SparkUser::IMAGE;
 const ORDERS: u32 = 100_000;
 
 fn with_shared_home(node_count: usize) -> ReferenceCluster {
+    with_nodes(node_count, false)
+}
+
+fn with_nodes(node_count: usize, are_default: bool) -> ReferenceCluster {
     let ann = SparkUser::new("ann");
-    let mut cluster = ReferenceCluster::without_nodes(&ann.installed()).expect("this needs root");
+    let mut cluster = ReferenceCluster::new(node_count, &ann.installed()).expect("this needs root");
+    cluster.has_default_nodes |= are_default;
     ann.set_up(&cluster.login);
     for node in 0..node_count {
         cluster.nodes[node].hide_java_and_python();
@@ -83,7 +88,29 @@ struct HeldEtl<'a> {
     data: &'a str,
 }
 
-impl HeldEtl<'_> {
+impl<'a> HeldEtl<'a> {
+    /// With four executors. Also returns the checksum of `local[*]`.
+    fn start(
+        cluster: &'a ReferenceCluster,
+        from: &Machine,
+        data: &'a str,
+        flags: &str,
+    ) -> (Self, String) {
+        let shell = cluster.login.shell("ann");
+        let expected = SparkUser::make_input(shell, data, ORDERS);
+        shell.out(&format!(
+            "cd {data}; mkdir start map reduce events; touch hold-{{start,map,reduce}}"
+        ));
+        let application = submit(
+            from.shell("ann"),
+            &format!(
+                "{flags} --num-executors 4 --conf spark.task.maxFailures=1 --conf spark.eventLog.enabled=true \
+                 --conf spark.eventLog.compress=false --conf spark.eventLog.dir={data}/events etl.py {data} result"
+            ),
+        );
+        (Self { application, shell, data }, expected)
+    }
+
     /// The names of the jobs that wait in a step, once there are so many.
     fn wait_for(&mut self, step: &str, count: usize) -> Vec<String> {
         let mut jobs = Vec::new();
@@ -111,18 +138,8 @@ impl HeldEtl<'_> {
 /// One of four executors is preempted in a map task. The other three are preempted in reduce tasks, and take their
 /// shuffle files with them.
 fn survives_two_preemptions(cluster: &ReferenceCluster, from: &Machine, data: &str, flags: &str) {
-    let shell = cluster.login.shell("ann");
-    let expected = SparkUser::make_input(shell, data, ORDERS);
-    shell
-        .out(&format!("cd {data}; mkdir start map reduce events; touch hold-{{start,map,reduce}}"));
-    let application = submit(
-        from.shell("ann"),
-        &format!(
-            "{flags} --num-executors 4 --conf spark.task.maxFailures=1 --conf spark.eventLog.enabled=true \
-             --conf spark.eventLog.compress=false --conf spark.eventLog.dir={data}/events etl.py {data} result"
-        ),
-    );
-    let mut etl = HeldEtl { application, shell, data };
+    let (mut etl, expected) = HeldEtl::start(cluster, from, data, flags);
+    let shell = etl.shell;
     let operator = cluster.operator();
 
     etl.wait_for("start", 1);
@@ -174,6 +191,24 @@ fn etl_from_the_laptop_runs_in_a_private_image_through_preemptions() {
 fn etl_from_the_login_machine_runs_in_the_shared_home_through_preemptions() {
     let cluster = with_shared_home(2);
     survives_two_preemptions(&cluster, &cluster.login, "/home/ann/project/data", "");
+}
+
+/// It needs an idle machine. Each node lends at least one CPU.
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn etl_on_four_default_nodes_survives_two_preemptions() {
+    let cluster = with_nodes(4, true);
+    let (mut etl, expected) =
+        HeldEtl::start(&cluster, &cluster.login, "/home/ann/project/data", "");
+    etl.release("start");
+    for step in ["map", "reduce"] {
+        let line = format!("headroom kill --local=/srv/state {}", etl.wait_for(step, 4)[0]);
+        assert!(cluster.nodes.iter().any(|node| node.shell("root").run(&line).code == 0), "{line}");
+        etl.wait_for(step, 5);
+        etl.release(step);
+    }
+    assert_eq!(SparkUser::checksum(&SparkUser::succeeds(etl.application)), expected);
+    nothing_is_left(&cluster);
 }
 
 #[test]
