@@ -22,31 +22,35 @@ fn etl_beside_spark_standalone() {
     let mut cluster = ReferenceCluster::without_nodes(&user.installed()).expect("this needs root");
     user.set_up(&cluster.login);
     cluster.nodes.iter().for_each(headroom_tests::Machine::hide_java_and_python);
-    cluster.join_both("");
+    // Default nodes on the same cores would limit each other's executors, as they take them for owners.
+    let (node_count, cores) = if cluster.has_default_nodes { (1, 1) } else { (2, 2) };
+    let executors = node_count * cores;
+    (0..node_count).for_each(|node| cluster.join(node, ""));
     let ann = cluster.login.shell("ann");
     ann.out("echo export SPARK_HOME=~/tools/spark >> .profile");
     let expected = SparkUser::make_input(ann, "data", ORDERS);
 
     let class = "exec spark-class org.apache.spark.deploy";
     let master = ann.spawn(&format!("{class}.master.Master --host login"));
-    let worker = format!("{class}.worker.Worker --cores 2 --work-dir /tmp/work spark://login:7077");
+    let worker =
+        format!("{class}.worker.Worker --cores {cores} --work-dir /tmp/work spark://login:7077");
     let _workers: Vec<_> =
-        cluster.nodes.iter().map(|node| node.shell("ann").spawn(&worker)).collect();
-    headroom_tests::wait_until("both workers are there", || {
-        master.err().matches("Registering worker").count() >= 2
+        cluster.nodes[..node_count].iter().map(|node| node.shell("ann").spawn(&worker)).collect();
+    headroom_tests::wait_until("all workers are there", || {
+        master.err().matches("Registering worker").count() >= node_count
     });
 
     let seconds = |command: &str| {
         ann.out("rm -rf project/data/result");
         let line = format!(
-            "cd project; exec {command} {} --executor-cores 1 --total-executor-cores 4 etl.py data result",
+            "cd project; exec {command} {} --executor-cores 1 --total-executor-cores {executors} etl.py data result",
             SparkUser::SMALL
         );
         let began = Instant::now();
         let done = SparkUser::succeeds(ann.spawn(&line));
         let seconds = began.elapsed().as_secs_f64();
         assert_eq!(SparkUser::checksum(&done), expected, "{command}");
-        assert!(done.out.contains("executors 4\n"), "{command}: {}", done.out);
+        assert!(done.out.contains(&format!("executors {executors}\n")), "{command}: {}", done.out);
         seconds
     };
     let commands = ["headroom spark-submit", "spark-submit --master spark://login:7077"];
