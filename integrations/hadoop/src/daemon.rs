@@ -1,7 +1,8 @@
 //! The tasks: one ResourceManager, and NodeManagers.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpStream};
 use std::ops::Range;
+use std::time::Duration;
 
 use headroom_proto::v1::{Command, Resources, TaskInfo};
 use uuid::Uuid;
@@ -151,9 +152,10 @@ fn random_port(range: Range<u16>) -> u16 {
     range.start + (Uuid::new_v4().as_u128() % range.len() as u128) as u16
 }
 
-/// Whether a daemon could listen on the port.
+/// Whether nobody listens on the port. A trial bind would make it a port of the node's owners, which no lent task gets.
 pub(crate) fn is_free(port: u16) -> bool {
-    TcpListener::bind((HOST, port)).is_ok()
+    const TIMEOUT: Duration = Duration::from_millis(100);
+    TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), TIMEOUT).is_err()
 }
 
 /// A NodeManager's arguments, for a shell. A port of 0 is the kernel's choice: those who need it learn it.
@@ -175,6 +177,7 @@ pub(crate) fn node_properties(host: &str, port: u16, web_port: u16, size: Size) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::net::TcpListener;
 
     #[test]
     fn a_task_is_known_by_its_name() {
