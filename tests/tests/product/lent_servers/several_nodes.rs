@@ -329,12 +329,18 @@ fn a_job_that_exits_at_the_signal_before_a_drain_is_pending() {
     ann.until("squeue -h -o %t | grep -x PD && sacct -XnP -o state | grep -x PENDING");
 }
 
-#[test]
-fn a_job_names_the_node_whose_loss_has_restarted_it() {
-    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
-    cluster.allocator_settings = "agent_timeout = '5s'\n".to_owned();
+fn with_allocator_settings(settings: &str) -> Option<ReferenceCluster> {
+    let mut cluster = ReferenceCluster::without_nodes(&[])?;
+    cluster.allocator_settings = settings.to_owned();
     cluster.start_allocator();
     cluster.join_both("");
+    Some(cluster)
+}
+
+#[test]
+fn a_job_names_the_node_whose_loss_has_restarted_it() {
+    let settings = "agent_timeout = '5s'\n";
+    let Some(cluster) = with_allocator_settings(settings) else { return };
     let ann = cluster.login.shell("ann");
     ann.out("sbatch -N2 -o out --wrap 'srun -r1 -N1 hostname > second; sleep 600'");
     ann.until("[ -s second ]");
@@ -352,10 +358,8 @@ fn a_job_names_the_node_whose_loss_has_restarted_it() {
 /// Its node is cut off while the allocator runs, or while that starts again.
 #[test]
 fn a_job_on_a_node_that_is_cut_off_stops_writing_before_its_next_start() {
-    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
-    cluster.allocator_settings = "agent_timeout = '5s'\nagent_loss_window = '1s'\n".to_owned();
-    cluster.start_allocator();
-    cluster.join_both("");
+    let settings = "agent_timeout = '5s'\nagent_loss_window = '1s'\n";
+    let Some(mut cluster) = with_allocator_settings(settings) else { return };
     let script = "#!/bin/sh\ntrap '' TERM\n\
                   until [ -e done ]; do hostname >> writers; sleep 0.1; done &\nwait\n";
     for restarts_allocator in [false, true] {
