@@ -76,8 +76,10 @@ pub struct SchedRow {
     /// Payload that the cgroup's threads read from IP sockets, and wrote to them.
     pub received_bytes: u64,
     pub sent_bytes: u64,
+    /// Time in uninterruptible sleep, as for a disk or a file server. It is counted when `wait_ns` is.
+    pub blocked_ns: u64,
     /// Pads the row to eight cache lines.
-    pub spare: [u64; 5],
+    pub spare: [u64; 4],
 }
 
 /// A thread's counters at its last switch away from a CPU.
@@ -92,6 +94,8 @@ pub struct TaskRow {
     pub sum_exec_ns: u64,
     /// The thread's `sched_info.run_delay`.
     pub run_delay_ns: u64,
+    /// When it went into uninterruptible sleep. 0: it did not.
+    pub blocked_since_ns: u64,
 }
 
 /// No thread runs or waits for two years between two context switches.
@@ -191,7 +195,7 @@ pub struct Move {
 
 const _: () = assert!(size_of::<SchedRow>() == 512);
 const _: () = assert!(size_of::<CpuRow>() == 64);
-const _: () = assert!(size_of::<TaskRow>() == 24);
+const _: () = assert!(size_of::<TaskRow>() == 32);
 
 /// Rows of the table of sampled pages.
 pub const PAGE_ROWS: usize = 1 << 16;

@@ -1,6 +1,6 @@
 //! `sched_switch`: CPU time, run-queue waits and preemptions for each task and owner.
 //!
-//! Counting needs no clock, because the kernel keeps both sums for each thread.
+//! Only an uninterruptible sleep needs a clock, because the kernel keeps both sums for each thread.
 //! `se.sum_exec_runtime` is current when a thread is switched out. `sched_info.run_delay` includes
 //! a wait from the moment the thread is switched in (kernel/sched/stats.h). Their growth since the
 //! thread was last switched out is its CPU time and its wait. `sched_info.pcount` counts how often
@@ -102,7 +102,8 @@ fn switch_out(
     let css = prev.css();
     let is_known = state.pid == prev.pid && state.cgroup_id == css.cgroup_id();
     let leaving = if is_known { state.member } else { member_of(css) };
-    let is_preempted = was_runnable(ctx, prev.task);
+    let prev_state = state_of(ctx, prev.task);
+    let is_preempted = prev_state == 0;
     let owner_waits = is_preempted && !leaving.is(SchedClass::Lent);
     if owner_waits && is_searching() {
         note(&mut state.waiting, prev.pid, leaving);
@@ -122,12 +123,18 @@ fn switch_out(
             pcount: load::<u64>(prev.task, &TASK_PCOUNT) as u32,
             sum_exec_ns: load(prev.task, &TASK_SUM_EXEC),
             run_delay_ns: load(prev.task, &TASK_RUN_DELAY),
+            blocked_since_ns: if is_blocked(prev_state) { bpf_ktime_get_ns() } else { 0 },
         }
     };
-    if let Some(before) = last_switch_out(&now, state)
+    if let Some((before, blocked_since_ns)) = last_switch_out(&now, state)
         && let Some((run_ns, wait_ns)) = now.since(before)
     {
         add_slice(row, run_ns, wait_ns);
+        if blocked_since_ns != 0 {
+            // SAFETY: the function has no preconditions.
+            let away_ns = unsafe { bpf_ktime_get_ns() }.saturating_sub(blocked_since_ns);
+            row.blocked_ns += away_ns.saturating_sub(run_ns + wait_ns);
+        }
     } else {
         state.discontinuities = state.discontinuities.wrapping_add(1);
     }
@@ -142,9 +149,9 @@ fn switch_out(
     owner_waits
 }
 
-/// Returns both sums at the thread's last switch-out, and stores the current ones.
+/// Returns both sums at the thread's last switch-out and when it blocked then, and stores the current ones.
 #[inline(always)]
-fn last_switch_out(now: &TaskRow, state: &CpuRow) -> Option<(u64, u64)> {
+fn last_switch_out(now: &TaskRow, state: &CpuRow) -> Option<((u64, u64), u64)> {
     let remembered = TASKS.get_ptr_mut(now.pid & (TASK_ROWS.load() - 1))?;
     // SAFETY: the row is in the map. A thread with the same row may write at the same time on
     // another CPU. Each writer first sets the PID to 0, so the fields are consistent if the PID is
@@ -157,6 +164,7 @@ fn last_switch_out(now: &TaskRow, state: &CpuRow) -> Option<(u64, u64)> {
             (&raw const (*remembered).sum_exec_ns).read_volatile(),
             (&raw const (*remembered).run_delay_ns).read_volatile(),
         );
+        let blocked_since_ns = (&raw const (*remembered).blocked_since_ns).read_volatile();
         let known = before == now.pid
             && pid.read_volatile() == now.pid
             && pcount.wrapping_add(1) == now.pcount;
@@ -164,14 +172,15 @@ fn last_switch_out(now: &TaskRow, state: &CpuRow) -> Option<(u64, u64)> {
         (&raw mut (*remembered).pcount).write_volatile(now.pcount);
         (&raw mut (*remembered).sum_exec_ns).write_volatile(now.sum_exec_ns);
         (&raw mut (*remembered).run_delay_ns).write_volatile(now.run_delay_ns);
+        (&raw mut (*remembered).blocked_since_ns).write_volatile(now.blocked_since_ns);
         pid.write_volatile(now.pid);
         if known {
-            Some(sums)
+            Some((sums, blocked_since_ns))
         } else if now.pcount == 1 {
             // This is the thread's first time slice. Both sums start at zero after a fork.
-            Some((0, 0))
+            Some(((0, 0), 0))
         } else if state.pid == now.pid {
-            Some((state.sum_exec_ns, state.run_delay_ns))
+            Some(((state.sum_exec_ns, state.run_delay_ns), 0))
         } else {
             None
         }
@@ -201,19 +210,25 @@ fn preemptor(entering: Member, leaving: Member) -> Preemptor {
     }
 }
 
-/// Whether the thread was still runnable, by the kernel's own rule for `nivcsw`.
+/// 0: the thread was still runnable, by the kernel's own rule for `nivcsw`.
 #[inline(always)]
-fn was_runnable(ctx: &BtfTracePointContext, task: *const u8) -> bool {
+fn state_of(ctx: &BtfTracePointContext, task: *const u8) -> u32 {
     let preempted: u64 = ctx.arg(0);
     if preempted as u8 != 0 {
-        return true;
-    }
-    let state: u32 = if HAS_PREV_STATE.load() != 0 {
+        0
+    } else if HAS_PREV_STATE.load() != 0 {
         ctx.arg(3)
     } else {
         // SAFETY: `task` is a `struct task_struct *`. The field is `__state`, and before Linux 5.14
         // `state`.
         unsafe { load(task, &TASK_STATE) }
-    };
-    state == 0
+    }
+}
+
+/// Whether the thread counts for the load average while it sleeps (include/linux/sched.h).
+#[inline(always)]
+const fn is_blocked(state: u32) -> bool {
+    const TASK_UNINTERRUPTIBLE: u32 = 0x2;
+    const TASK_NOLOAD: u32 = 0x400;
+    state & (TASK_UNINTERRUPTIBLE | TASK_NOLOAD) == TASK_UNINTERRUPTIBLE
 }

@@ -31,6 +31,8 @@ pub struct SchedCounters {
     pub run_ns: u64,
     /// Time spent runnable, but waiting for a CPU.
     pub wait_ns: u64,
+    /// Time in uninterruptible sleep.
+    pub blocked_ns: u64,
     /// Number of context switches away from the task's threads.
     pub switches: u64,
     /// Number of those at which the thread was still runnable.
@@ -242,6 +244,7 @@ impl super::Probe {
 fn add(sum: &mut SchedCounters, row: &SchedRow) {
     sum.run_ns = sum.run_ns.saturating_add(row.run_ns);
     sum.wait_ns = sum.wait_ns.saturating_add(row.wait_ns);
+    sum.blocked_ns = sum.blocked_ns.saturating_add(row.blocked_ns);
     sum.switches = sum.switches.saturating_add(row.switches);
     sum.involuntary = sum.involuntary.saturating_add(row.involuntary);
     for (count, more) in sum.preempted_by.iter_mut().zip(&row.preempted_by) {
@@ -257,8 +260,13 @@ mod tests {
 
     #[test]
     fn a_slice_whose_sums_went_back_is_not_counted() {
-        let now =
-            headroom_agent_ebpf::TaskRow { pid: 7, pcount: 2, sum_exec_ns: 50, run_delay_ns: 9 };
+        let now = headroom_agent_ebpf::TaskRow {
+            pid: 7,
+            pcount: 2,
+            sum_exec_ns: 50,
+            run_delay_ns: 9,
+            blocked_since_ns: 0,
+        };
         assert_eq!(now.since((20, 4)), Some((30, 5)));
         assert_eq!((now.since((20, 10)), now.since((51, 4))), (None, None));
     }
