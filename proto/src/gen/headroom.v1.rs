@@ -1613,7 +1613,7 @@ pub struct ContainerStatus {
     /// Number of its processes that the kernel killed for lack of memory. Only with the task's end.
     #[prost(uint64, tag = "7")]
     pub memory_kills: u64,
-    /// The most memory it used, and its CPU time. Only with the task's end, where the kernel tells them.
+    /// The most memory it needed, without page cache, and its CPU time. Only with the task's end, where the kernel tells them.
     #[prost(double, optional, tag = "8")]
     pub peak_memory_mib: ::core::option::Option<f64>,
     #[prost(double, optional, tag = "9")]
@@ -1665,6 +1665,72 @@ pub struct ContainerStatus {
     /// With evicted_disk_mib.
     #[prost(uint32, tag = "24")]
     pub evicted_inodes: u32,
+    /// Only with the end of a job's task that has run through a step of its agent.
+    #[prost(message, optional, boxed, tag = "25")]
+    pub time_use: ::core::option::Option<::prost::alloc::boxed::Box<TimeUse>>,
+}
+/// Where the time of an attempt went, in milliseconds. The parts from `computing_ms` to `asleep_ms` add up to its run
+/// time; threads that are active at once share that in proportion. Unset: it was not measured.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TimeUse {
+    /// Before its launch, and from there to the start of its program.
+    #[prost(uint64, optional, tag = "1")]
+    pub queued_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub fetching_ms: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub computing_ms: u64,
+    #[prost(uint64, optional, tag = "4")]
+    pub cpu_wait_ms: ::core::option::Option<u64>,
+    /// In uninterruptible sleep, which includes waits for file servers.
+    #[prost(uint64, optional, tag = "5")]
+    pub disk_wait_ms: ::core::option::Option<u64>,
+    /// By its CPU limit, or by the guard's limit on disks.
+    #[prost(uint64, optional, tag = "6")]
+    pub throttled_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "7")]
+    pub frozen_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub asleep_ms: ::core::option::Option<u64>,
+    /// The part of `throttled_ms` that is due to its CPU limit.
+    #[prost(uint64, tag = "9")]
+    pub cpu_limit_ms: u64,
+    /// The rest of that, and the part of `frozen_ms` that is due to the disk guard.
+    #[prost(uint64, tag = "10")]
+    pub guard_ms: u64,
+    /// For how long it has done next to nothing, up to now or to its exit.
+    #[prost(uint64, tag = "11")]
+    pub idle_ms: u64,
+    /// The most CPUs that it has used or waited for in one step.
+    #[prost(double, optional, tag = "12")]
+    pub peak_cpus: ::core::option::Option<f64>,
+    /// From and to block devices.
+    #[prost(uint64, optional, tag = "13")]
+    pub read_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "14")]
+    pub write_bytes: ::core::option::Option<u64>,
+    /// What it has read again soon after the kernel had evicted it.
+    #[prost(uint64, optional, tag = "15")]
+    pub refault_bytes: ::core::option::Option<u64>,
+    /// Set by the allocator, as is the next field: why parts are unset. Empty: none is.
+    #[prost(string, tag = "16")]
+    pub absence: ::prost::alloc::string::String,
+    /// Unset: nothing stands out.
+    #[prost(message, optional, tag = "17")]
+    pub diagnosis: ::core::option::Option<Diagnosis>,
+}
+/// The main cause of a slow attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Diagnosis {
+    /// One of the words that docs/guides/troubleshooting.md lists, such as `cpu-limit`.
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// A sentence without its subject: "has waited for a CPU for 84 % of its time".
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+    /// What to change.
+    #[prost(string, tag = "3")]
+    pub advice: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchTask {
@@ -1941,7 +2007,7 @@ pub struct ExecStart {
     #[prost(string, tag = "2")]
     pub framework_id: ::prost::alloc::string::String,
     /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
-    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub action: ::core::option::Option<exec_start::Action>,
 }
 /// Nested message and enum types in `ExecStart`.
@@ -1967,6 +2033,12 @@ pub mod exec_start {
         /// Deletes this file or folder of the sandbox.
         #[prost(string, tag = "8")]
         Delete(::prost::alloc::string::String),
+        /// A command that can trace the task's processes. In an isolated task it can open no sockets.
+        #[prost(message, tag = "9")]
+        Debug(super::ExecCommand),
+        /// Writes a ProcessList to standard output.
+        #[prost(bool, tag = "10")]
+        ListProcesses(bool),
     }
 }
 /// It runs as the task does: as its user, with its variables, within its limits.
@@ -1989,6 +2061,31 @@ pub struct ExecCommandAsUser {
     pub command: ::core::option::Option<ExecCommand>,
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProcessList {
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "1")]
+    pub processes: ::prost::alloc::vec::Vec<TaskProcess>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskProcess {
+    /// As the task sees it.
+    #[prost(int32, tag = "1")]
+    pub pid: i32,
+    /// Its beginning.
+    #[prost(string, tag = "2")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(double, tag = "3")]
+    pub cpu_seconds: f64,
+    #[prost(double, tag = "4")]
+    pub memory_mib: f64,
+    /// How many of its threads do what, such as "runs" or "waits for a lock".
+    #[prost(btree_map = "string, uint32", tag = "5")]
+    pub threads: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TerminalSize {
@@ -3829,6 +3926,22 @@ pub struct TaskReport {
     /// Of a lent task: the CPU time that it has used since its start, also under earlier agents.
     #[prost(double, optional, tag = "12")]
     pub cpu_seconds: ::core::option::Option<f64>,
+    /// Its memory and swap, without the page cache that the kernel can drop.
+    #[prost(double, optional, tag = "13")]
+    pub needed_memory_mib: ::core::option::Option<f64>,
+    /// Of a job's task that has started.
+    #[prost(message, optional, tag = "14")]
+    pub totals: ::core::option::Option<TaskTotals>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskTotals {
+    #[prost(message, optional, tag = "1")]
+    pub time_use: ::core::option::Option<TimeUse>,
+    /// As in ContainerStatus.
+    #[prost(double, tag = "2")]
+    pub cpu_seconds: f64,
+    #[prost(double, optional, tag = "3")]
+    pub peak_memory_mib: ::core::option::Option<f64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeReport {
@@ -3901,6 +4014,9 @@ pub struct NodeReport {
     /// As free_disk_mib. Unset: the file system has no fixed number.
     #[prost(uint64, optional, tag = "26")]
     pub free_inodes: ::core::option::Option<u64>,
+    /// Its tasks have TaskReport.needed_memory_mib.
+    #[prost(bool, tag = "27")]
+    pub measures_need: bool,
 }
 /// A SandboxImage in a node's cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5696,6 +5812,13 @@ pub struct JobTask {
     /// Not for an array or a gang.
     #[prost(message, optional, tag = "41")]
     pub deploy: ::core::option::Option<DeployPolicy>,
+    /// Its user has named no memory. On lent resources it then has no limit of its own, and grows while its node can lend
+    /// more. Elsewhere the memory of `wanted` applies as if it was named.
+    #[prost(bool, tag = "42")]
+    pub has_default_memory: bool,
+    /// What it leaves idle on lent resources is not lent again.
+    #[prost(bool, tag = "43")]
+    pub holds_request: bool,
 }
 /// How the instances of a service are restarted, replaced and placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7571,6 +7694,9 @@ pub struct EndedTask {
     /// When its job was submitted. Unset: its framework is no job.
     #[prost(uint64, optional, tag = "20")]
     pub submitted_ms: ::core::option::Option<u64>,
+    /// As in TaskAttempt.
+    #[prost(message, optional, boxed, tag = "21")]
+    pub time_use: ::core::option::Option<::prost::alloc::boxed::Box<TimeUse>>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterRequest {
@@ -12427,7 +12553,7 @@ pub struct TaskAttempt {
     pub cause: i32,
     #[prost(double, optional, tag = "19")]
     pub cpu_wait_seconds: ::core::option::Option<f64>,
-    /// What it has held, without ports, and whether that was lent.
+    /// What it holds, or has requested if it has exited, without ports; and whether that was lent.
     #[prost(message, optional, tag = "20")]
     pub resources: ::core::option::Option<Resources>,
     #[prost(bool, tag = "21")]
@@ -12444,6 +12570,9 @@ pub struct TaskAttempt {
     /// It has exited with 85, in order to start again from its checkpoint.
     #[prost(bool, tag = "25")]
     pub continues: bool,
+    /// While it runs, this is as of its node's last report, as are its CPU time and peak memory.
+    #[prost(message, optional, boxed, tag = "26")]
+    pub time_use: ::core::option::Option<::prost::alloc::boxed::Box<TimeUse>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskRecord {
@@ -12638,6 +12767,29 @@ pub struct GetJobResponse {
     /// With `with_specification`, for a job with outputs.
     #[prost(message, optional, tag = "6")]
     pub manifest: ::core::option::Option<Manifest>,
+    /// With `with_specification`, for a job of which several tasks have started.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub statistics: ::core::option::Option<::prost::alloc::boxed::Box<TaskStatistics>>,
+}
+/// Of the last attempts of a job's tasks.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TaskStatistics {
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    #[prost(uint64, tag = "2")]
+    pub median_run_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub max_run_ms: u64,
+    #[prost(double, optional, tag = "4")]
+    pub median_peak_memory_mib: ::core::option::Option<f64>,
+    #[prost(double, optional, tag = "5")]
+    pub max_peak_memory_mib: ::core::option::Option<f64>,
+    /// The sum of all, without their time in the queue.
+    #[prost(message, optional, tag = "6")]
+    pub time_use: ::core::option::Option<TimeUse>,
+    /// At most three, the slowest first.
+    #[prost(message, repeated, tag = "7")]
+    pub slowest: ::prost::alloc::vec::Vec<TaskAttempt>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
@@ -12861,6 +13013,9 @@ pub struct ListJobNodesResponse {
     /// Whether this allocator knows JobGang.ranks_per_index and JobGang.rank_resources.
     #[prost(bool, tag = "8")]
     pub has_gang_layouts: bool,
+    /// Whether it knows JobTask.has_default_memory.
+    #[prost(bool, tag = "9")]
+    pub grows_lent_tasks: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {

@@ -45,6 +45,10 @@ fn generated_code_matches_the_sources() {
         // Most jobs in a long list have no attempt, and each record would be twice as large.
         .boxed(".headroom.v1.JobRecord.last_attempt")
         .boxed(".headroom.v1.JobResult.attempt")
+        .boxed(".headroom.v1.TaskAttempt.time_use")
+        .boxed(".headroom.v1.ContainerStatus.time_use")
+        .boxed(".headroom.v1.EndedTask.time_use")
+        .boxed(".headroom.v1.GetJobResponse.statistics")
         .out_dir(fresh.path())
         .compile_fds(set)
         .unwrap();
