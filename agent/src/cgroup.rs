@@ -48,7 +48,7 @@ pub use cache_limit::{CacheLimit, CacheUsage, LimitValue};
 pub use container::ContainerCgroup;
 pub use devices::can_limit_gpus;
 pub use error::CgroupError;
-pub(crate) use freezer::FreezeReason;
+pub(crate) use freezer::{FreezeReason, take_frozen_times};
 pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode, all_mount_points};
 pub use io::IoLimit;

@@ -182,12 +182,13 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let (statuses, status_queue) = mpsc::channel(tasks::MAX_ORDERS);
     let (messages, message_queue) = mpsc::channel(tasks::MAX_MESSAGES);
     let (reports, report) = watch::channel(None);
+    let (timelines, seen_timelines) = watch::channel(Vec::new());
     let (lending, lending_change) = watch::channel(None);
 
     let mode = probe.mode();
     let manager = tasks.clone();
     let kills = Arc::new(move |kill: meter::KillOrder| manager.try_send(kill.into()).is_ok());
-    let outputs = meter::Outputs { reports, lending, kills };
+    let outputs = meter::Outputs { reports, lending, timelines, kills };
     let mut metering = Meter::new(&config, tree, probe, outputs);
     let hello = hello(&config, mode.letter(), metering.absences());
     let mut hello = wire::Hello {
@@ -234,7 +235,13 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let gpus = find_gpus(&config, own_tree.as_ref(), &mut hello);
     let lends_gpus = check_lent_gpus(&config, &gpus, &mut hello);
     let inbox = tasks.downgrade();
-    let outputs = tasks::Outputs { meter: meter.clone(), statuses, messages, inbox };
+    let outputs = tasks::Outputs {
+        meter: meter.clone(),
+        statuses,
+        messages,
+        timelines: seen_timelines,
+        inbox,
+    };
     let recovered = TaskManager::recover(&config, containerizer, &known_as, outputs)?;
     let recovered =
         recovered.with_allocators(&allocators).with_docker_absence(docker_absence.clone());

@@ -150,6 +150,10 @@ impl Guard {
         self.disks.lift(now());
     }
 
+    pub(crate) fn limits_disks(&self) -> bool {
+        self.disks.limits().next().is_some()
+    }
+
     /// Before the agent stops. The kernel keeps all limits, but no task stays frozen.
     pub async fn stop(&mut self) {
         self.disks.stop();

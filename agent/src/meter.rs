@@ -10,6 +10,7 @@
 mod cpu_watch;
 mod event_loop;
 mod forecast;
+mod latecomers;
 mod memory_low;
 mod metered;
 
@@ -22,8 +23,10 @@ mod pressure_events;
 mod report;
 mod scheduler;
 mod step;
+mod time_use;
 
 pub use metered::{Metered, Workload};
+pub use time_use::Timelines;
 
 use crate::{
     cgroup::{Class, Tree},
@@ -46,6 +49,7 @@ use headroom_agent_core::{
 use headroom_allocator_core::{
     command::{GpuUsage, Usage},
     resources::Amounts,
+    time::Time,
 };
 use headroom_proto::v1 as wire;
 use memory_low::MemoryLow;
@@ -69,6 +73,7 @@ pub struct Outputs {
     pub reports: watch::Sender<Option<wire::Report>>,
     /// The latest start or stop of lending between two reports.
     pub lending: watch::Sender<Option<wire::LendingChange>>,
+    pub timelines: watch::Sender<Timelines>,
     /// Passes a kill on to the task manager. False: its queue is full.
     pub kills: KillSink,
 }
@@ -95,7 +100,8 @@ pub struct Meter {
     /// `files` and `meters` have one entry for each task, at the same index.
     files: Vec<TaskFiles>,
     /// Tasks since the last step. Many end before it, and their files need not be opened.
-    new: Vec<Metered>,
+    /// With the start of their programs.
+    new: Vec<(Metered, Option<Time>)>,
     meters: Vec<TaskMeter>,
     /// Read at each check of the pressure.
     guaranteed_usage: ClassUsage,
@@ -218,13 +224,14 @@ impl Meter {
 
     /// Begins to measure new tasks.
     fn add_new(&mut self) {
-        for task in mem::take(&mut self.new) {
-            self.add(&task);
+        for (task, started) in mem::take(&mut self.new) {
+            self.add(&task, started);
         }
     }
 
-    fn add(&mut self, task: &Metered) {
+    fn add(&mut self, task: &Metered, started: Option<Time>) {
         let mut meters = TaskMeter::new(task, now());
+        meters.counted_until = meters.counted_until.or(started);
         let files = match task.cgroup.as_ref() {
             Some(cgroup) => {
                 meters.find(cgroup, &mut self.probe);
@@ -279,7 +286,7 @@ impl Meter {
 
     fn remove(&mut self, handle: u64) {
         self.killer.remove(handle);
-        if let Some(at) = self.new.iter().position(|task| task.handle == handle) {
+        if let Some(at) = self.new.iter().position(|(task, _)| task.handle == handle) {
             self.new.swap_remove(at);
             return;
         }
@@ -312,6 +319,8 @@ fn new_reader(wanted: FileReader) -> Reader {
 pub enum Message {
     /// Starts measuring a task.
     Add(Box<Metered>),
+    /// A task has executed its program.
+    Started(u64),
     /// Stops measuring a task, by handle.
     Remove(u64),
     /// Changes the request of a task: an executor grows and shrinks with the tasks inside it.

@@ -85,6 +85,8 @@ pub struct Outputs {
     pub statuses: mpsc::Sender<wire::StatusUpdate>,
     /// Messages of executors and answers to orders, to the allocator.
     pub messages: mpsc::Sender<wire::agent_message::Message>,
+    /// From the meter.
+    pub timelines: tokio::sync::watch::Receiver<meter::Timelines>,
     /// To itself.
     pub inbox: mpsc::WeakSender<Message>,
 }
@@ -312,6 +314,10 @@ impl TaskManager {
                 Input::Acknowledged(handle, Uuid::from_slice(&uuid).ok()?)
             }
             Message::Promote(ordered) => Input::Promote(Box::new(order::promotion(ordered)?)),
+            Message::Input(Input::Started(handle)) => {
+                let _ = self.outputs.meter.try_send(meter::Message::Started(handle));
+                Input::Started(handle)
+            }
             Message::Input(input) => input,
             Message::Checked(handle) => {
                 Input::Checked(handle, self.containers.get(&handle)?.checked()?)

@@ -176,6 +176,10 @@ pub struct Lending {
     pub cpu_margin: f64,
     /// Share of each node's memory that is never lent: 0 to 1.
     pub memory_margin: f64,
+    /// Time after its start from which a lent task of a job holds only what it uses, so that the rest of its request is
+    /// lent again.
+    #[serde(deserialize_with = "duration")]
+    pub idle_after: Duration,
     /// Whether lent tasks are preempted for users below their fair share, and for jobs that have waited for days.
     pub fair_preemption: bool,
 }
@@ -221,7 +225,13 @@ impl Default for Config {
 
 impl Default for Lending {
     fn default() -> Self {
-        Self { mode: LendingMode::On, cpu_margin: 0.05, memory_margin: 0.10, fair_preemption: true }
+        Self {
+            mode: LendingMode::On,
+            cpu_margin: 0.0,
+            memory_margin: 0.10,
+            idle_after: Settings::default().idle_after,
+            fair_preemption: true,
+        }
     }
 }
 
@@ -318,6 +328,7 @@ impl Config {
                 part_milli: (self.agent_loss_limit * 1_000.0).round() as u64,
                 window: self.agent_loss_window,
             },
+            idle_after: self.lending.idle_after,
             cpu_margin_milli: (self.lending.cpu_margin * 1_000.0).round() as u64,
             memory_margin_milli: (self.lending.memory_margin * 1_000.0).round() as u64,
             lending: self.lending.mode,

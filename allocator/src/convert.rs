@@ -16,6 +16,7 @@ pub(crate) mod scheduler;
 pub(crate) mod spec;
 pub(crate) mod task;
 pub(crate) mod task_metadata;
+pub(crate) mod time_use;
 
 use axum::http::StatusCode;
 use headroom_allocator_core::machine::Refusal;

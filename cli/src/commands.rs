@@ -5,8 +5,8 @@ use clap::Subcommand;
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
     inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
-    owners, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate, slurm, spark,
-    top, up, usage, wait, why, yarn,
+    owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate,
+    slurm, spark, top, up, usage, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -40,6 +40,7 @@ pub(crate) enum Command {
     #[command(alias = "describe")]
     Inspect(inspect::InspectArgs),
     Exec(exec::ExecArgs),
+    Processes(processes::ProcessesArgs),
     Cp(cp::CpArgs),
     Wait(wait::WaitArgs),
     #[command(aliases = ["stop", "cancel"])]

@@ -13,7 +13,7 @@ use crate::job::service;
 use crate::job_client;
 use crate::signals::Signals;
 use crate::task_lookup;
-use session::{Streams, attend};
+use session::{Rights, Streams, attend};
 
 /// Run a command in a running task, with its user, environment and limits
 #[derive(Debug, Args)]
@@ -23,6 +23,7 @@ Examples:
   headroom exec -i shop-db-1 psql -U postgres < dump.sql
   headroom exec -it -u root web sh      a service of the compose.yaml in this directory
   headroom exec shop/web ls             a service of the job shop
+  headroom exec --debug train py-spy dump --pid 2
 
 The exit code is the command's, or as of `headroom run`. The command is killed when this one exits.")]
 pub(crate) struct ExecArgs {
@@ -34,6 +35,9 @@ pub(crate) struct ExecArgs {
     /// Run as this user: one in the container's image, or one that you may run tasks as
     #[arg(short, long, value_name = "USER", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
+    /// Let the command trace an isolated task, as py-spy, strace and gdb do; it can then open no sockets
+    #[arg(long, conflicts_with = "user")]
+    debug: bool,
     /// Task ID, JOB/SERVICE, or a service of the Compose project in this directory
     #[arg(value_name = "TASK")]
     task: String,
@@ -44,28 +48,36 @@ pub(crate) struct ExecArgs {
 
 pub(crate) async fn exec(args: &ExecArgs, client: &Client) -> Result<u8, Failure> {
     args.streams.check()?;
-    let (task, framework) = target(args, client).await?;
+    let (task, framework) = target(&args.task, args.framework.as_deref(), client).await?;
     let (mut signals, _) = Signals::listen()?;
-    let (argv, user) = (args.command.clone(), args.user.clone());
+    let rights = match &args.user {
+        Some(user) => Rights::OfUser(user.clone()),
+        None if args.debug => Rights::Debugger,
+        None => Rights::OfTask,
+    };
     tokio::select! {
-        code = attend(client, (&task, &framework), args.streams, argv, user) => code,
+        code = attend(client, (&task, &framework), args.streams, args.command.clone(), rights) => code,
         signal = signals.next() => Ok(exit::of_signal(signal)),
     }
 }
 
 /// The task and its framework. An active task of this name comes before a service.
-async fn target(args: &ExecArgs, client: &Client) -> Result<(String, String), Failure> {
-    let named = (args.task.clone(), args.framework.clone().unwrap_or_default());
-    if args.framework.is_some() {
+pub(crate) async fn target(
+    name: &str,
+    framework: Option<&str>,
+    client: &Client,
+) -> Result<(String, String), Failure> {
+    let named = (name.to_owned(), framework.unwrap_or_default().to_owned());
+    if framework.is_some() {
         return Ok(named);
     }
-    let own = job_client::find(client, &args.task, None).await?;
+    let own = job_client::find(client, name, None).await?;
     if own.is_some_and(|target| !target.state().is_final() && target.task.is_some()) {
-        return job_client::task_ids(client, &args.task, None).await;
+        return job_client::task_ids(client, name, None).await;
     }
-    let found = task_lookup::find(client, &args.task, "", Duration::ZERO).await?;
+    let found = task_lookup::find(client, name, "", Duration::ZERO).await?;
     if found.is_some_and(|found| found.end().is_none()) {
         return Ok(named);
     }
-    Ok(service::running_task(client, &args.task).await?.unwrap_or(named))
+    Ok(service::running_task(client, name).await?.unwrap_or(named))
 }

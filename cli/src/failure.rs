@@ -8,6 +8,7 @@ use headroom_client::{Allocators, Client, ClientError};
 use headroom_hadoop::YarnError;
 use headroom_sim::{
     forecast::ForecastError, long_jobs::LongJobsError, packing::PackError, schedule::ScheduleError,
+    sizes::SizesError,
 };
 
 use crate::state_dirs;
@@ -44,6 +45,8 @@ pub(crate) enum Failure {
     Pack(#[from] PackError),
     #[error(transparent)]
     LongJobs(#[from] LongJobsError),
+    #[error(transparent)]
+    Sizes(#[from] SizesError),
 }
 
 impl Failure {
@@ -98,6 +101,7 @@ impl Failure {
             | Failure::Forecast(_)
             | Failure::Schedule(_)
             | Failure::LongJobs(_)
+            | Failure::Sizes(_)
             | Failure::Pack(_) => None,
         }
     }

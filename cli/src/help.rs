@@ -21,10 +21,11 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("logs", "Print the output of a job or task"),
             ("inspect", "Show a job's state, result and attempts"),
             ("exec", "Run a command in a task"),
+            ("processes", "List the processes of a task, and what they block on"),
             ("cp", "Copy files to or from a task"),
             ("wait", "Wait for jobs, and return their exit code"),
             ("kill", "Cancel jobs, or kill tasks"),
-            ("why", "Explain why a task is pending, or a node gets no tasks"),
+            ("why", "Explain why a job waits or is slow, or a node gets no tasks"),
         ],
     ),
     (

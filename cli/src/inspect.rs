@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job::summary::{self, Attempt, Summary};
+use crate::job::time_use::{self, Shown};
 use crate::job::{logs, row};
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{Output, Tone};
@@ -53,6 +54,8 @@ struct Record<'a> {
     /// The task that was named, or the only one, or else the first that have failed or lost a process for lack of memory.
     tasks: Vec<Task>,
     specification: Option<serde_json::Value>,
+    /// Of the last attempts of several tasks.
+    statistics: Option<time_use::Statistics>,
     /// While it requests resources.
     queue: Option<PositionRecord<'a>>,
 }
@@ -128,6 +131,7 @@ pub(crate) async fn inspect(
             summary,
             tasks,
             specification: specification.and_then(|it| json::to_value(&it, false).ok()),
+            statistics: target.statistics.as_deref().map(Into::into),
             queue: position.as_ref().map(Position::record),
         });
     }
@@ -148,6 +152,9 @@ pub(crate) async fn inspect(
     ];
     let mut fields: Vec<_> = fields(&target, manifest.as_ref()).into_iter().chain(more).collect();
     fields.extend(position.iter().flat_map(Position::fields));
+    if let Some(shown) = Shown::of(&target) {
+        fields.extend(shown.amounts().into_iter().chain(shown.diagnosis()));
+    }
     print(&target, &fields, &tasks, client, output).await
 }
 

@@ -33,6 +33,7 @@ mod status;
 pub(crate) mod stop;
 pub(crate) mod submit;
 pub(crate) mod summary;
+pub(crate) mod time_use;
 mod update;
 
 use clap::{Args, Subcommand};

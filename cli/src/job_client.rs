@@ -40,11 +40,13 @@ pub(crate) struct Target {
     /// The task that was named, or else the job's only one.
     pub(crate) task: Option<TaskRecord>,
     pub(crate) is_task: bool,
+    /// Only if the specification was asked for.
+    pub(crate) statistics: Option<Box<headroom_proto::v1::TaskStatistics>>,
 }
 
 impl From<GetJobResponse> for Target {
-    fn from(GetJobResponse { job, task, is_task, .. }: GetJobResponse) -> Self {
-        Self { job: job.unwrap_or_default(), task, is_task }
+    fn from(GetJobResponse { job, task, is_task, statistics, .. }: GetJobResponse) -> Self {
+        Self { job: job.unwrap_or_default(), task, is_task, statistics }
     }
 }
 

@@ -48,6 +48,7 @@ mod outcome;
 mod output;
 mod owner_record;
 mod owners;
+mod processes;
 mod protection;
 mod proxy;
 mod ps;
@@ -286,6 +287,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Logs(args) => logs::logs(args, &client, output).await?,
         Command::Wait(args) => return wait::wait(args, &client, output).await,
         Command::Inspect(args) => inspect::inspect(args, &client, output).await?,
+        Command::Processes(args) => processes::processes(args, &client, output).await?,
         Command::Exec(args) => return exec::exec(args, &client).await,
         Command::Cp(args) => cp::cp(args, &client).await?,
         Command::Kill(args) => kill::kill(args, &client, output).await?,

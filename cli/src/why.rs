@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use clap::Args;
-use headroom_proto::v1::{AgentState, JobState, TaskState, TaskStatus, WhyAnswer, WhyRequest};
+use headroom_proto::v1::{
+    AgentState, GetJobRequest, JobState, TaskState, TaskStatus, WhyAnswer, WhyRequest,
+};
 use serde::Serialize;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::job::time_use::{self, Shown};
 use crate::job::{logs, summary};
-use crate::job_client;
+use crate::job_client::{self, Target};
 use crate::json::{AbsenceRecord, AgentRecord};
 use crate::output::{Output, Tone, cell};
 use crate::protection::ProtectionRecord;
@@ -19,7 +22,7 @@ use crate::{exit, lending, state, table};
 
 const LAST_LINES: u32 = 5;
 
-/// Explain why a task or framework is pending, or why a node gets no tasks
+/// Explain why a job waits or is slow, or why a node gets no tasks
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -27,6 +30,7 @@ Examples:
   headroom why my-framework --json
 
 Of a job that requests resources, it shows the position in the queue, who is in the way, and an estimated start.
+Of one that runs or has finished, it shows where its time went.
 Of a node or a running lent task, it also shows the protection and the limits that the guard has set.
 
 Exit code 5 when it is pending or can never be scheduled, 0 otherwise.")]
@@ -46,6 +50,8 @@ struct Answer<'a> {
     hints: &'a [String],
     /// Of a job or framework that requests resources.
     queue: Option<PositionRecord<'a>>,
+    /// Of a job or task that has started. Of several tasks, it is their sum.
+    time: Option<time_use::Record>,
     /// Of a node: the metrics and programs that it lacks.
     lacks: Vec<AbsenceRecord>,
     /// Of a node: what limits the CPUs that it lends, and until when.
@@ -87,11 +93,24 @@ pub(crate) async fn why(args: &WhyArgs, client: &Client, output: Output) -> Resu
     let node = if answer.waiting { None } else { node(subject, client).await };
     let position =
         if answer.waiting && !answer.impossible { position(subject, client).await? } else { None };
+    let is_node = node.as_ref().is_some_and(|node| node.is_subject);
+    let target = if is_node { None } else { with_statistics(subject, client).await };
+    let shown = target.as_ref().and_then(Shown::of);
     if output.json {
         let queue = position.as_ref().map(Position::record);
-        output.json(&Answer { queue, ..record(subject, &answer, node.as_ref()) })?;
+        let time = shown.and_then(|shown| shown.time_use()).map(Into::into);
+        output.json(&Answer { queue, time, ..record(subject, &answer, node.as_ref()) })?;
     } else {
         print(&answer, position.as_ref(), output)?;
+        for (label, text) in
+            target.iter().flat_map(time_fields).filter(|(_, text)| !text.is_empty())
+        {
+            output.line(format!(
+                "{} {}",
+                output.paint(format!("{label}:"), Tone::Faint),
+                table::clean(&text)
+            ))?;
+        }
         node.iter().flat_map(lines).try_for_each(|line| output.line(line))?;
     }
     Ok(if answer.waiting || answer.impossible { exit::WAITING } else { exit::OK })
@@ -141,6 +160,26 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
         waiting: matches!(state, JobState::Failing | JobState::Scheduled),
         ..answer
     })
+}
+
+async fn with_statistics(subject: &str, client: &Client) -> Option<Target> {
+    let request = GetJobRequest {
+        job: Some(job_client::named(subject)),
+        with_specification: true,
+        attach: false,
+    };
+    Some(client.jobs().get_job(request).await.ok()?.into_inner().into())
+}
+
+fn time_fields(target: &Target) -> Vec<(&'static str, String)> {
+    match Shown::of(target) {
+        // The allocator's answer has the cause already.
+        Some(shown @ Shown::Attempt(attempt)) if attempt.finished_ms.is_none() => shown.amounts(),
+        // It is about the wait for the next attempt.
+        Some(Shown::Attempt(_)) if !target.state().is_final() => Vec::new(),
+        Some(shown) => [shown.amounts(), shown.diagnosis()].concat(),
+        None => Vec::new(),
+    }
 }
 
 async fn position(subject: &str, client: &Client) -> Result<Option<Position>, Failure> {
@@ -222,6 +261,7 @@ fn record<'a>(subject: &'a str, answer: &'a WhyAnswer, node: Option<&'a Node>) -
             .collect(),
         hints: &answer.hints,
         queue: None,
+        time: None,
         lacks: own.map(|agent| AgentRecord::from(agent).absences).unwrap_or_default(),
         lending_notes: own.map_or(&[], |agent| &agent.lending_notes),
         protection: node.and_then(|node| node.agent.guard.as_ref()).into(),

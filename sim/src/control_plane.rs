@@ -8,7 +8,7 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, TaskTerms},
     effect::{AgentOrder, Effect},
     ids::{AgentId, FrameworkId, TaskHandle},
-    machine::{DEFAULT_REFUSAL, Machine, Refusal, Reply, Settings},
+    machine::{DEFAULT_REFUSAL, Machine, Refusal, Reply, Settings, State},
     resources::Amounts,
     tasks::{Reason, TaskState, TaskStatus},
     time::{Time, millis},
@@ -56,6 +56,10 @@ impl ControlPlane {
 
     pub(crate) fn at(&self) -> Now {
         Now { time: Time::ZERO + self.now, unix_ms: millis(self.now) }
+    }
+
+    pub(crate) fn state(&self) -> &State {
+        self.machine.state()
     }
 
     /// When the core or a job next acts by itself.

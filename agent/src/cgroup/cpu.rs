@@ -121,7 +121,16 @@ impl Group {
 
     /// The time for which at least one thread has waited for a CPU since the group was made.
     pub fn cpu_wait_ns(&self) -> Result<u64, CgroupError> {
-        let path = self.need(Controller::Unified)?.path.join("cpu.pressure");
+        self.pressure_ns("cpu.pressure")
+    }
+
+    /// The same for block devices.
+    pub fn disk_wait_ns(&self) -> Result<u64, CgroupError> {
+        self.pressure_ns("io.pressure")
+    }
+
+    fn pressure_ns(&self, file: &str) -> Result<u64, CgroupError> {
+        let path = self.need(Controller::Unified)?.path.join(file);
         let text = control_file::read(&path)?;
         let wait_ns = pressure_us(text.as_bytes()).map(|us| us.saturating_mul(1_000));
         wait_ns.ok_or_else(|| control_file::content(&path, &text, "a total of waiting time"))

@@ -2,7 +2,12 @@
 
 use super::{CgroupError, Controller, Group, control_file};
 use crate::sys::mutex::lock;
-use std::{collections::BTreeSet, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::Mutex,
+    time::{Duration, Instant},
+};
 
 /// Why the agent keeps a task frozen. The kernel has one switch for both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,22 +16,47 @@ pub(crate) enum FreezeReason {
     Checkpoint,
 }
 
-/// With the names of the groups.
-static FREEZES: Mutex<BTreeSet<(String, FreezeReason)>> = Mutex::new(BTreeSet::new());
+/// By the name of a group and the reason.
+type ByGroup<T> = BTreeMap<(String, FreezeReason), T>;
+
+struct Freezes {
+    /// Since when the time of each is not in `times`.
+    active: ByGroup<Instant>,
+    times: ByGroup<Duration>,
+}
+
+static FREEZES: Mutex<Freezes> =
+    Mutex::new(Freezes { active: BTreeMap::new(), times: BTreeMap::new() });
+
+/// For how long groups have been frozen since the last call.
+pub(crate) fn take_frozen_times() -> ByGroup<Duration> {
+    let mut freezes = lock(&FREEZES);
+    let mut times = mem::take(&mut freezes.times);
+    for (key, since) in &mut freezes.active {
+        *times.entry(key.clone()).or_default() += mem::replace(since, Instant::now()).elapsed();
+    }
+    times
+}
 
 impl Group {
     /// [`Self::thaw_for`] has to follow, also after an error.
     pub(crate) fn freeze_for(&self, reason: FreezeReason) -> Result<(), CgroupError> {
         let mut freezes = lock(&FREEZES);
-        freezes.insert((self.name().to_owned(), reason));
+        freezes.active.entry((self.name().to_owned(), reason)).or_insert_with(Instant::now);
         self.freeze()
     }
 
     /// Thaws the group unless it is also frozen for another reason.
     pub(crate) fn thaw_for(&self, reason: FreezeReason) -> Result<(), CgroupError> {
         let mut freezes = lock(&FREEZES);
-        freezes.remove(&(self.name().to_owned(), reason));
-        if freezes.iter().any(|(name, _)| name == self.name()) { Ok(()) } else { self.thaw() }
+        if let Some((key, since)) = freezes.active.remove_entry(&(self.name().to_owned(), reason)) {
+            *freezes.times.entry(key).or_default() += since.elapsed();
+        }
+        if freezes.active.keys().any(|(name, _)| name == self.name()) {
+            Ok(())
+        } else {
+            self.thaw()
+        }
     }
 
     /// Whether all its processes have stopped.

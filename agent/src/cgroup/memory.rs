@@ -5,7 +5,10 @@ use std::{fs::File, os::unix::fs::FileExt as _, path::PathBuf};
 use cgroups_rs::fs::memory::MemController;
 
 use super::{CgroupError, Controller, Group, GroupDir, control_file};
-use crate::sys::memory::{has_swap, page_bytes};
+use crate::sys::{
+    memory::{has_swap, page_bytes},
+    parse,
+};
 
 impl Group {
     /// The memory the group may never pass.
@@ -98,6 +101,14 @@ impl Group {
             .flat_map(str::split_whitespace)
             .filter_map(|word| word.strip_prefix(&key)?.parse::<u64>().ok());
         Ok(amounts.sum::<u64>() * unit_bytes)
+    }
+
+    /// The page cache that the kernel drops before it kills.
+    pub(crate) fn cache_bytes(&self) -> Result<u64, CgroupError> {
+        let path = self.need(Controller::Memory)?.path.join("memory.stat");
+        let text = control_file::read(&path)?;
+        parse::cache_bytes(text.as_bytes())
+            .ok_or_else(|| control_file::content(&path, &text, "file pages"))
     }
 
     /// Its files on a tmpfs and its shared memory, which stay when its processes exit.

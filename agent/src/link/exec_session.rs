@@ -94,6 +94,8 @@ async fn run_session(
     let sandbox = sandbox.ok_or("the task has no sandbox of its own, or that was deleted")?;
     let (flag, path) = match &action {
         Action::Command(_) | Action::CommandAsUser(_) => (exec_helper::ENTER, None),
+        Action::Debug(_) => (exec_helper::DEBUG, None),
+        Action::ListProcesses(_) => (exec_helper::PROCESSES, None),
         Action::Pack(path) => (exec_helper::PACK, Some(path)),
         Action::Unpack(path) => (exec_helper::UNPACK, Some(path)),
         Action::Delete(path) => (exec_helper::DELETE, Some(path)),
@@ -114,12 +116,18 @@ async fn run_session(
         .ok_or("the task does not run now; only files of its sandbox can be copied")?;
     check_access(access, &launch, &action)?;
     match (&launch.docker, action) {
+        (_, Action::ListProcesses(_)) => {
+            command.arg(&dir);
+            process::run(command, None, caller).await
+        }
         (Some(_), _) if !order.may_use_docker => Err(NO_DOCKER_RIGHT.into()),
         (Some(docker), action) => {
             let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
             daemon.run_session(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())
         }
-        (None, Action::Command(asked)) => enter(command, &dir, (asked, ""), caller).await,
+        (None, Action::Command(asked) | Action::Debug(asked)) => {
+            enter(command, &dir, (asked, ""), caller).await
+        }
         (None, Action::CommandAsUser(_)) if !order.user_denied.is_empty() => Err(order.user_denied),
         (None, Action::CommandAsUser(wire::ExecCommandAsUser { command: asked, user })) => {
             enter(command, &dir, (asked.unwrap_or_default(), &user), caller).await

@@ -132,6 +132,8 @@ impl Helpers {
                 cgroup.force_idle_io_class();
                 let handle = NEXT_HANDLE.fetch_sub(1, Ordering::Relaxed);
                 let metered = Metered {
+                    weight_cpus: 1.0,
+                    ran: None,
                     handle,
                     class,
                     cgroup: Some(cgroup),

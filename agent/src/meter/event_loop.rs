@@ -104,11 +104,12 @@ impl Meter {
         match message {
             // While lent tasks run, pressure is checked.
             Message::Add(task) if task.class == Class::Revocable => {
-                self.add(&task);
+                self.add(&task, None);
 
                 timers.check_soon();
             }
-            Message::Add(task) => self.new.push(*task),
+            Message::Add(task) => self.new.push((*task, None)),
+            Message::Started(handle) => self.note_start(handle),
             Message::Remove(handle) => self.remove(handle),
             Message::Resize(handle, request) => self.resize(handle, request, true),
             Message::Follow(handle, request) => self.resize(handle, request, false),

@@ -214,6 +214,8 @@ mod tests {
 
     fn meters() -> Vec<TaskMeter> {
         let task = |handle, class| Metered {
+            weight_cpus: 1.0,
+            ran: None,
             handle,
             class,
             cgroup: None,

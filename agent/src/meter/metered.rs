@@ -12,6 +12,7 @@ use crate::{
 };
 use headroom_agent_core::{
     forecast::Average,
+    timeline::{Counters, Timeline},
     usage::{Rates, Sample, rates},
 };
 use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
@@ -36,6 +37,10 @@ pub struct Metered {
     /// The task's request.
     pub request: Amounts,
     pub workload: Workload,
+    /// What its cgroup weighs, unless it is a latecomer.
+    pub weight_cpus: f64,
+    /// For how long its program has run. `None`: it has not started.
+    pub ran: Option<Duration>,
 }
 
 /// What runs in a cgroup.
@@ -49,6 +54,12 @@ pub enum Workload {
     Pull,
 }
 
+impl Workload {
+    pub(super) const fn is_helper(self) -> bool {
+        matches!(self, Self::Upload | Self::Pull)
+    }
+}
+
 /// A task and its latest samples.
 pub(super) struct TaskMeter {
     pub(super) handle: u64,
@@ -57,6 +68,17 @@ pub(super) struct TaskMeter {
     pub(super) request: Amounts,
     pub(super) workload: Workload,
     pub(super) since: Time,
+    pub(super) cgroup: Option<ContainerCgroup>,
+    pub(super) weight_cpus: f64,
+    /// `None`: an earlier agent may have taken it for a latecomer.
+    pub(super) is_late: Option<bool>,
+    /// For how long it had run before `since`.
+    pub(super) earlier: Duration,
+    /// The end of its timeline. `None`: its program has not started.
+    pub(super) counted_until: Option<Time>,
+    pub(super) counters: Counters,
+    pub(super) counters_at_start: Counters,
+    pub(super) timeline: Option<Timeline>,
     /// Its CPU time at its last checkpoint.
     pub(super) saved_cpu_ns: u64,
     /// When it was last warned, or asked to exit. The next agent does not know that.
@@ -92,6 +114,14 @@ impl TaskMeter {
             request: task.request,
             workload: task.workload,
             since,
+            cgroup: task.cgroup.clone(),
+            weight_cpus: task.weight_cpus,
+            is_late: task.ran.is_none().then_some(false),
+            earlier: task.ran.unwrap_or_default(),
+            counted_until: task.ran.map(|_| since),
+            counters: Counters::default(),
+            counters_at_start: Counters::default(),
+            timeline: None,
             saved_cpu_ns: 0,
             signalled: None,
 

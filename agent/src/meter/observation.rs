@@ -31,6 +31,8 @@ pub(super) struct Observation {
     /// While the kernel frees memory of lent tasks.
     pub(super) freeing: Option<JoinHandle<()>>,
     is_frozen: bool,
+    /// For how long they were frozen in this step, up to a time.
+    frozen: (Duration, Time),
     /// The agent ends, and nobody would let lent tasks go on.
     is_over: bool,
     /// Whether lent tasks were stopped since the last measurement, or could run.
@@ -50,6 +52,7 @@ impl Observation {
             is_short_of_memory: false,
             freeing: None,
             is_frozen: false,
+            frozen: Default::default(),
             is_over: false,
             lent: None,
             lent_cpu_ms: 0,
@@ -65,6 +68,19 @@ impl Observation {
             let milliseconds = |milli: u64| (since.as_secs_f64() * milli as f64) as u64;
             self.lent_cpu_ms = self.lent_cpu_ms.saturating_add(milliseconds(lent_milli));
             self.idle_cpu_ms = self.idle_cpu_ms.saturating_add(milliseconds(idle_milli));
+        }
+    }
+
+    /// For how long all lent tasks have been frozen since the last call.
+    pub(super) fn take_frozen_time(&mut self, now: Time) -> Duration {
+        self.count_frozen_time(now);
+        std::mem::take(&mut self.frozen.0)
+    }
+
+    fn count_frozen_time(&mut self, now: Time) {
+        let since = std::mem::replace(&mut self.frozen.1, now);
+        if self.is_frozen {
+            self.frozen.0 += now.since(since);
         }
     }
 
@@ -114,6 +130,7 @@ impl Meter {
         match slices.try_for_each(|slice| if freeze { slice.freeze() } else { slice.thaw() }) {
             Ok(()) => {
                 info!(freeze, "froze or thawed lent tasks");
+                observation.count_frozen_time(now());
                 observation.is_frozen = freeze;
                 observation.note();
             }

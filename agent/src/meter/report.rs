@@ -32,6 +32,8 @@ pub(super) fn task(
         gpus: task.gpus.map(|gpus| f64::from(gpus.busy_milli) / 1e3),
         gpu_memory_mib: task.gpus.map(|gpus| gpus.memory_mib.into()),
         io: task.io.metrics(),
+        needed_memory_mib: None,
+        totals: None,
     }
 }
 
@@ -120,6 +122,7 @@ pub(super) fn node(
         free_inodes: disk
             .filter(|(_, floor)| floor.inodes > 0)
             .map(|(free, floor)| free.minus(floor).inodes),
+        measures_need: true,
         // The link adds these.
         owner_ports: Vec::new(),
         images: Vec::new(),

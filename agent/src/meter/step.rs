@@ -3,6 +3,7 @@
 use super::{
     Meter, Workload, now, report,
     scheduler::{self, SCHED_EXT},
+    time_use,
 };
 use crate::{
     config::Switch,
@@ -13,7 +14,7 @@ use crate::{
     runtime::containers::free_for_launch,
 };
 use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
-use headroom_allocator_core::{command::Usage, time::Time};
+use headroom_allocator_core::{command::Usage, resources::MIB, time::Time};
 use headroom_proto::v1 as wire;
 
 /// Expensive files are read every 5 steps.
@@ -35,15 +36,16 @@ impl Meter {
         self.probe.set_saving(self.meters.iter().any(|task| task.is_saving_lent_work(now)));
         let mut tasks: Vec<_> =
             (0..self.meters.len()).map(|at| self.step_task(at, now, cadence)).collect();
+        self.step_timelines(now);
+        self.weigh_latecomers();
         let node = self.step_node(now, cadence, &tasks);
         for ((report, _), task) in tasks.iter_mut().zip(&self.meters) {
             report.forecast = Some(headroom_server::wire::usage_out(self.forecast.of_task(task)));
+            report.totals = task.timeline.map(|it| headroom_server::wire::totals_out(&it.totals()));
         }
         self.step_number += 1;
-        let known = tasks
-            .into_iter()
-            .zip(&self.meters)
-            .filter(|(_, task)| !matches!(task.workload, Workload::Upload | Workload::Pull));
+        let known =
+            tasks.into_iter().zip(&self.meters).filter(|(_, task)| !task.workload.is_helper());
         let report = wire::Report {
             sequence: self.step_number,
             tasks: known.map(|((task, _), _)| task).collect(),
@@ -64,6 +66,10 @@ impl Meter {
         let sample = task_sample(now, files, sched.as_ref().map(|sched| sched.wait_ns), block);
         let change = task.before.as_ref().and_then(|before| rates(before, &sample));
         task.before = Some(sample);
+        if task.workload == Workload::JobTask {
+            task.counters =
+                time_use::counters(task, &sample, files, sched.as_ref().map(|it| it.blocked_ns));
+        }
         if cadence == Cadence::All {
             task.observe_io(&sample, files.refaults, &self.probe);
         }
@@ -78,7 +84,14 @@ impl Meter {
         let waits_now = waits.as_ref().filter(|_| !is_throttled(&change));
         let wait_p99_ms = waits_now.and_then(|waits| p99_ms(waits, &task.waits));
         task.waits = waits.unwrap_or_default();
-        (report::task(task, usage, &change, wait_p99_ms), usage)
+        let needed_memory_mib = files.needed_with_swap_bytes().map(|bytes| bytes as f64 / MIB);
+        (
+            wire::TaskReport {
+                needed_memory_mib,
+                ..report::task(task, usage, &change, wait_p99_ms)
+            },
+            usage,
+        )
     }
 
     fn step_node(

@@ -27,7 +27,7 @@ pub enum Condition {
     /// The supervisor lives.
     Running(SupervisorHandle),
     /// It ended, and its supervisor wrote down how.
-    Exited(Exit),
+    Exited(Box<Exit>),
     /// It runs no process itself, so it has no supervisor.
     Outer,
     /// The supervisor is gone and left no exit status; processes may still run in its cgroup.
@@ -171,7 +171,7 @@ impl Recovery {
     fn exit(&mut self, dir: &Path) -> Option<Condition> {
         let path = dir.join(EXIT_FILE);
         match load_or_set_aside::<Exit>(&path) {
-            Ok(exit) => exit.map(Condition::Exited),
+            Ok(exit) => exit.map(Box::new).map(Condition::Exited),
             Err(reason) => {
                 self.note(dir, &path, &reason);
                 None

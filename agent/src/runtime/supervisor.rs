@@ -31,6 +31,7 @@ mod orphans;
 mod pipes;
 mod plan;
 mod pmi;
+mod process_list;
 mod processes;
 mod signals;
 mod spawner;

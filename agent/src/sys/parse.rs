@@ -128,6 +128,16 @@ pub fn memory_stat(text: &[u8], name: &str) -> Option<u64> {
     plain
 }
 
+/// The file pages in memory.stat that no process has mapped.
+pub fn cache_bytes(text: &[u8]) -> Option<u64> {
+    let files =
+        memory_stat(text, "inactive_file")?.saturating_add(memory_stat(text, "active_file")?);
+    let mapped = memory_stat(text, "file_mapped").or_else(|| memory_stat(text, "mapped_file"))?;
+    // Shared memory counts as mapped too, though it is on other lists.
+    let shared = memory_stat(text, "shmem").unwrap_or(0);
+    Some(files.saturating_sub(mapped.saturating_sub(shared)))
+}
+
 /// Time for which at least one thread waited, in microseconds since the cgroup was made.
 pub fn pressure_us(text: &[u8]) -> Option<u64> {
     let mut some = lines(text).map(words).find_map(|mut words| {

@@ -131,17 +131,29 @@ impl TaskManager {
         let mut ended: Vec<_> =
             ended.filter_map(|at| Some((*at, self.containers.get(at)?))).collect();
         let is_docker = ended.iter().any(|(_, container)| container.spec().docker.is_some());
-        let ends = at_once(&mut ended, |(handle, container)| (*handle, read_end(container)));
+        let mut ends = at_once(&mut ended, |(handle, container)| (*handle, read_end(container)));
         if is_docker {
             self.docker_leftovers.start();
         }
-        for (handle, end) in &ends {
+        for (handle, end) in &mut ends {
+            self.add_timeline(*handle, end);
             let _ = self.outputs.meter.try_send(meter::Message::Remove(*handle));
             self.release_disk_space(*handle, end);
             self.log_batch(*handle);
             self.count_end(*handle, end);
         }
         ends.into_iter().map(|(handle, end)| Input::Ended(handle, Box::new(end))).collect()
+    }
+
+    fn add_timeline(&self, handle: u64, end: &mut End) {
+        let found = self.outputs.timelines.borrow().iter().find(|(own, _)| *own == handle).copied();
+        let (Some((_, mut timeline)), Ok(Some(exit))) = (found, &mut end.exit) else { return };
+        let ran = Duration::from_millis(exit.finished_unix_ms.saturating_sub(exit.started_unix_ms));
+        let usage = &mut exit.usage;
+        timeline.finish(ran, usage.cpu_usage_ns);
+        usage.time_use = Some(timeline.totals().time_use);
+        usage.needed_peak_bytes =
+            timeline.peak_memory_bytes(usage.memory_peak_bytes, usage.cache_bytes);
     }
 
     /// Asks an executor to end by itself.

@@ -22,7 +22,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::Input,
 };
-use headroom_allocator_core::tasks::Reason;
+use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
 use prost::Message as _;
 use std::net::SocketAddr;
@@ -272,6 +272,8 @@ impl TaskManager {
             cgroup: container.cgroup().cloned(),
             name: spec.task.clone(),
             request: self.tasks.held_by(task),
+            weight_cpus: spec.weight_cpus(),
+            ran: container.age().filter(|_| task.state != TaskState::Staging),
             workload: if spec.job.is_some() { Workload::JobTask } else { Workload::FrameworkTask },
         };
         if self.outputs.meter.try_send(meter::Message::Add(Box::new(metered))).is_err() {

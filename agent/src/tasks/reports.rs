@@ -64,7 +64,11 @@ impl TaskManager {
             memory_kills: update.memory_kills,
             was_warned: update.state == TaskState::Finished && super::warning::was_sent(container),
             results_kept_s: (!container.spec().results().is_empty()).then_some(self.results_kept_s),
-            peak_memory_mib: usage.memory_peak_bytes.map(|bytes| bytes as f64 / MIB),
+            peak_memory_mib: usage.peak_without_cache_bytes().map(|bytes| bytes as f64 / MIB),
+            time_use: usage
+                .time_use
+                .as_ref()
+                .map(|it| Box::new(headroom_server::wire::time_use_out(it))),
             cpu_seconds: usage.cpu_usage_ns.map(|ns| ns as f64 / 1e9),
             cpu_wait_seconds: usage.cpu_wait_ns.map(|ns| ns as f64 / 1e9),
             cause: update.cause.map(cause_out).unwrap_or_default().into(),

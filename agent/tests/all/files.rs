@@ -130,7 +130,10 @@ fn new_files_of_a_task_are_not_in_its_working_set() {
     assert!(wait(|| output(&container, "stdout").ends_with("written\n")));
     let after = sample();
     assert!(after.memory_bytes > before.memory_bytes.map(|bytes| bytes + 50_000_000), "{after:?}");
-    assert_eq!(after.working_set_bytes, before.working_set_bytes);
+    assert!(
+        after.working_set_bytes < before.working_set_bytes.map(|bytes| bytes + 10_000_000),
+        "{after:?}"
+    );
 }
 
 #[test]

@@ -46,8 +46,12 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
     };
 
     let (reports, mut report) = watch::channel(None);
-    let outputs =
-        Outputs { reports, lending: watch::channel(None).0, kills: std::sync::Arc::new(|_| false) };
+    let outputs = Outputs {
+        reports,
+        lending: watch::channel(None).0,
+        timelines: watch::channel(Vec::new()).0,
+        kills: std::sync::Arc::new(|_| false),
+    };
     let config = Config { state_dir: bench.state.path().to_owned(), ..Config::default() };
     let probe = Probe::load(&ProbeConfig { sched: false, block: false, ..ProbeConfig::default() });
     let meter = Meter::new(&config, Some(bench.tree.clone()), probe, outputs);
@@ -59,6 +63,8 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
         name: "reader".into(),
         workload: headroom_agent::meter::Workload::FrameworkTask,
         request: Amounts::ZERO,
+        weight_cpus: 1.0,
+        ran: None,
     };
     orders.send(Message::Add(Box::new(task))).await.expect("added");
     let before = used_mib();

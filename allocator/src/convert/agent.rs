@@ -21,6 +21,7 @@ use headroom_allocator_core::{
     roles::is_role_name,
     shared_gpus::GpuNumber,
     tasks::{Reason, TaskStatus},
+    time_use::TaskTotals,
     volume::VolumeName,
 };
 use headroom_proto::v1::{self, agent_message::Message as In, allocator_message::Message as Out};
@@ -326,6 +327,7 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
         max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
             .map(|cpus| (cpus * 1e3).round() as u64),
         lends_gpus: node.lends_gpus,
+        measures_need: node.measures_need,
         lends_for_ms: node.lends_for_ms,
         free_disk_mib: node.free_disk_mib,
         free_inodes: node.free_inodes,
@@ -342,7 +344,15 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
         owners: node.owners.map(owners_in).transpose()?,
         guard: node.guard.map(guard_in).transpose()?,
         task_io,
+        task_totals: report.tasks.iter().filter_map(totals_in).collect(),
     })
+}
+
+fn totals_in(report: &v1::TaskReport) -> Option<(TaskHandle, TaskTotals)> {
+    Some((
+        TaskHandle::from_number(report.handle),
+        super::time_use::totals_in(report.totals.as_ref()?)?,
+    ))
 }
 
 fn task_report_in(report: &v1::TaskReport) -> Result<(TaskHandle, TaskUsage), Wrong> {
@@ -357,6 +367,11 @@ fn task_report_in(report: &v1::TaskReport) -> Result<(TaskHandle, TaskUsage), Wr
         read_bytes_per_s: measured("report.tasks.read_bytes_per_s", report.read_bytes_per_s)?,
         write_bytes_per_s: measured("report.tasks.write_bytes_per_s", report.write_bytes_per_s)?,
         cpu_seconds: measured("report.tasks.cpu_seconds", report.cpu_seconds)?,
+        needed_memory_milli_mib: measured(
+            "report.tasks.needed_memory_mib",
+            report.needed_memory_mib,
+        )?
+        .map(|mib| (mib * 1e3).round() as u64),
         gpus: gpus.zip(gpu_memory_mib).map(|(gpus, memory_mib)| GpuUsage {
             busy_milli: (gpus * 1e3).round() as u32,
             memory_mib: memory_mib as u32,

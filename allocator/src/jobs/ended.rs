@@ -82,6 +82,7 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         memory_mib: attempt.request.memory_mib(),
         cpu_seconds: attempt.usage.cpu_seconds,
         peak_memory_mib: attempt.usage.peak_memory_mib,
+        time_use: job.times_of(attempt).as_ref().map(super::records::times_out),
         has_own_volumes: attempt.has_anonymous_volumes
             || position.filter(is_at_home).is_some_and(|it| job.has_anonymous_volumes(it)),
     }

@@ -59,6 +59,7 @@ pub(super) fn accept(
                 &start,
             ),
         )
+        .map(|(task, rest)| (RequestedTask { request: start.resources.clone(), ..task }, rest))
         .unwrap_or_else(|error| {
             // The core refuses it, and so the task gets an attempt that says why.
             let (name, request, fault) = (start.name, start.resources, Some(error.to_string()));
@@ -101,7 +102,14 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
         let kept = command.uris.iter_mut().flat_map(|uri| &mut uri.keep);
         kept.for_each(|path| *path = rows::pattern(path, &job.spec().columns));
     }
-    let mut visible = start.resources.clone();
+    // An array may hold less for it. The task and its node see the request.
+    let mut resources = start.resources.clone();
+    resources.amounts = resources.amounts.max(job.request(position));
+    if task.limit_memory_mib.is_none() {
+        let requested_mib = resources.amounts.memory_mib();
+        task.limit_memory_mib = start.max_memory_mib.map(|mib| mib.max(requested_mib));
+    }
+    let mut visible = resources.clone();
     if let Some(ranks) = &start.gang {
         join_gang(&mut task, job, (ranks, position), secret);
         let port = ranks[job.spec().rank(position)].last_port;
@@ -110,7 +118,7 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
         visible.ports = visible.ports.minus(&for_pmi.unwrap_or_default());
     }
     v1::TaskInfo {
-        resources: Some(resources_out(&start.resources)),
+        resources: Some(resources_out(&resources)),
         ..with_resources(task, resources_out(&visible))
     }
 }

@@ -1,13 +1,16 @@
 //! Jobs, tasks and attempts as the wire has them, as far as the caller may see them.
 
 mod results;
+mod times;
 
 pub(crate) use results::{manifest_out, origin_out};
+pub(crate) use times::{statistics_out, times_out};
 
 use super::spec::{self, MAX_SINGLE_TASKS, after_out, dependency_out};
 use crate::convert::{
     amounts::amounts_out,
     task::{reason_out, state_out, state_seen},
+    time_use::time_use_in,
 };
 use headroom_allocator_core::tasks::Eviction;
 use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::TaskState};
@@ -67,6 +70,7 @@ pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
     Container {
         cause: CAUSES.iter().find(|(_, wire)| *wire == status.cause()).map(|(cause, _)| *cause),
         id: status.container_id,
+        time_use: status.time_use.as_deref().map(time_use_in),
         usage: Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills },
         results_kept_s: status.results_kept_s,
         was_warned: status.was_warned,
@@ -146,6 +150,7 @@ pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v
             .map_or(0, |(_, wire)| (*wire).into()),
         resources: (!attempt.request.is_zero()).then(|| amounts_out(attempt.request)),
         revocable: attempt.is_lent,
+        time_use: job.times_of(attempt).as_ref().map(times_out),
         ..v1::TaskAttempt::default()
     };
     if let Some(result) = attempt.handle.and_then(|it| job.results.find(&attempt.task_id, Some(it)))
@@ -157,12 +162,17 @@ pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v
 
 fn active_attempt(
     state: &State,
+    job: &Job,
     (handle, launch): (TaskHandle, &Launch),
 ) -> Option<v1::TaskAttempt> {
     let task = state.tasks.by_handle.get(&handle)?;
     // It has not exited for its job before its last update has come.
     let seen = Some(state_seen(state, task)).filter(|seen| !seen.is_terminal());
+    let times = job.times_so_far(state, handle, launch);
     Some(v1::TaskAttempt {
+        time_use: times.as_ref().map(times_out),
+        cpu_seconds: times.map(|it| it.cpu_seconds),
+        peak_memory_mib: times.and_then(|it| it.peak_memory_mib),
         task_id: launch.task_id.clone(),
         framework_id: task.framework.to_string(),
         start_id: handle.to_string(),
@@ -297,7 +307,7 @@ pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -
     let results = if sees_all { results::of_task(job, &task.id) } else { Vec::new() };
     let JobState::Finished(outcome) = task.state else {
         let attempts =
-            finished.chain(task.launch.and_then(|it| active_attempt(state, it))).collect();
+            finished.chain(task.launch.and_then(|it| active_attempt(state, job, it))).collect();
         return v1::TaskRecord { checkpoint, results, ..live_task(job, &task, row, attempts) };
     };
     let of_job = job_result(job, sees_all)

@@ -360,6 +360,8 @@ pub(super) fn task_in(
         limit_memory_mib: task.limit_memory_mib,
         cpus_follow_use: one.cpus_follow_use,
         memory_follows_use: one.memory_follows_use,
+        has_default_memory: one.has_default_memory,
+        holds_request: one.holds_request,
         always: one.always,
         retries: one.retries,
         no_requeue: one.no_requeue,
@@ -620,6 +622,8 @@ pub(super) fn task_out(spec: &TaskSpec) -> v1::JobTask {
         .into(),
         cpus_follow_use: spec.cpus_follow_use,
         memory_follows_use: spec.memory_follows_use,
+        has_default_memory: spec.has_default_memory,
+        holds_request: spec.holds_request,
         deploy: deploy_out(spec.service.deploy),
         well_within_ms: spec.service.healthy_within_ms,
         former: spec.former.as_ref().map(|former| {

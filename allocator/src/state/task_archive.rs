@@ -100,6 +100,7 @@ impl From<TaskArchive> for v1::EndedTask {
             has_own_volumes: past.has_own_volumes,
             continues: false,
             submitted_ms: None,
+            time_use: None,
         }
     }
 }

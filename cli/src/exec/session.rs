@@ -52,19 +52,29 @@ impl Drop for RawTerminal {
     }
 }
 
-/// Runs a command in a task of a framework, and returns its exit code. Without a `user` it runs as the task's.
+/// With which rights a command runs.
+pub(crate) enum Rights {
+    OfTask,
+    OfUser(String),
+    Debugger,
+}
+
+/// Runs a command in a task of a framework, and returns its exit code.
 pub(crate) async fn attend(
     client: &Client,
     task: (&str, &str),
     streams: Streams,
     argv: Vec<String>,
-    user: Option<String>,
+    rights: Rights,
 ) -> Result<u8, Failure> {
     let term = env::var("TERM").unwrap_or_default();
     let command = ExecCommand { argv, terminal: streams.tty.then(size), term };
-    let action = match user {
-        Some(user) => Action::CommandAsUser(ExecCommandAsUser { command: Some(command), user }),
-        None => Action::Command(command),
+    let action = match rights {
+        Rights::Debugger => Action::Debug(command),
+        Rights::OfUser(user) => {
+            Action::CommandAsUser(ExecCommandAsUser { command: Some(command), user })
+        }
+        Rights::OfTask => Action::Command(command),
     };
     let exec = ExecStream::open(client, task, action).await?;
     let is_raw = streams.interactive && streams.tty && terminal::enable_raw_mode().is_ok();

@@ -1,13 +1,18 @@
 //! `headroom job advise`: what the tasks of jobs really need, beside what they hold.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use clap::Args;
 use headroom_jobs::sizing::{self, LEAST_CPUS, LEAST_MEMORY_MIB};
-use headroom_proto::v1::TaskInstance;
+use headroom_proto::v1::{
+    GetJobRequest, JobSelector, Resources, TaskAttempt, TaskInstance, TaskState,
+};
 use serde::Serialize;
 
 use super::listing;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::job_client::{self, TaskPages};
 use crate::output::{Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{amount, duration};
@@ -17,7 +22,7 @@ const YOUNG_MS: u64 = 600_000;
 const MEMORY_YOUNG_MS: u64 = 7_200_000;
 const DAY_MS: u64 = 86_400_000;
 
-/// Recommend resource requests for running jobs, from their measured usage
+/// Recommend resource requests for running or finished jobs, from their measured usage
 #[derive(Debug, Args)]
 pub(super) struct AdviseArgs {
     /// The job's name [default: all]
@@ -94,6 +99,30 @@ impl Advice {
         }
     }
 
+    /// For a finished or lent attempt, which has no forecast. `requested`: by its job's specification.
+    fn of_attempt(attempt: &TaskAttempt, requested: Option<&Resources>) -> Option<Self> {
+        let (time_use, held) =
+            (attempt.time_use.as_ref()?, requested.or(attempt.resources.as_ref())?);
+        let now_ms = duration::millis(headroom_server::clock::since_1970());
+        let measured_ms = attempt.finished_ms.unwrap_or(now_ms).saturating_sub(attempt.started_ms?);
+        let mean_cpus =
+            attempt.cpu_seconds.map(|seconds| seconds * 1e3 / measured_ms.max(1) as f64);
+        let tenths = |cpus: f64| (cpus * 10.0).round().max(1.0) / 10.0;
+        let cpus = time_use.peak_cpus.or(mean_cpus).map(tenths);
+        let memory_mib =
+            attempt.peak_memory_mib.map(|peak| sizing::for_peak(peak, LEAST_MEMORY_MIB).ceil());
+        Some(Self {
+            task_id: attempt.task_id.clone(),
+            cpus: Size { held: held.cpus, needs: cpus, follows_use: false },
+            memory_mib: Size { held: held.memory_mib, needs: memory_mib, follows_use: false },
+            measured_ms,
+            confidence: match attempt.state() {
+                TaskState::Finished => "high: a whole run",
+                _ => "low: a part of a run",
+            },
+        })
+    }
+
     fn row(&self) -> Vec<Item> {
         let sure = [duration::short(self.measured_ms), self.confidence.to_owned()]
             .map(|text| (text, Tone::Plain));
@@ -119,31 +148,21 @@ pub(super) async fn advise(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
-    let cluster = client.cluster(false).await?;
-    let jobs = match &args.job {
-        Some(name) => vec![super::lookup::live(client, Some(name)).await?],
-        None => {
-            let (mut jobs, _) =
-                crate::job_client::list(client, Default::default(), usize::MAX).await?;
-            jobs.retain(|job| !job.nodes.is_empty());
-            listing::Known::read_live(client, &jobs).await?
-        }
+    let target = match &args.job {
+        Some(name) => job_client::find(client, name, None).await?,
+        None => None,
     };
-    let of_job = jobs
-        .iter()
-        .flat_map(|job| job.tasks.iter().map(|task| ((&job.framework_id, &task.id), task)));
-    let of_job: std::collections::BTreeMap<_, _> = of_job.collect();
-    let advice = |task: &TaskInstance| {
-        Some(Advice::of(task, of_job.get(&(&task.framework_id, &task.task_id))?.follows_use))
+    let tasks = match target.filter(|target| target.state().is_final()) {
+        Some(finished) => of_records(client, finished.selector(), |_| true).await?,
+        None => of_running(args, client).await?,
     };
-    let tasks: Vec<_> = cluster.tasks.iter().filter_map(advice).collect();
     let frees =
         |of: fn(&Advice) -> Size| tasks.iter().fold(0.0, |sum, task| sum + of(task).frees());
     let (frees_cpus, frees_memory_mib) = (frees(|task| task.cpus), frees(|task| task.memory_mib));
     let rows: Vec<_> = tasks.iter().map(Advice::row).collect();
     output.either(&Listing { tasks, frees_cpus, frees_memory_mib }, || {
         if rows.is_empty() {
-            return "no task of a job runs; `headroom job history` says what finished ones used"
+            return "no task of a job runs; name a finished job to get advice from its records"
                 .to_owned();
         }
         let cpus = (frees_cpus > 0.0).then(|| format!("{} CPUs", amount::cpus(frees_cpus)));
@@ -157,10 +176,66 @@ pub(super) async fn advise(
     })
 }
 
+async fn of_running(args: &AdviseArgs, client: &Client) -> Result<Vec<Advice>, Failure> {
+    let cluster = client.cluster(false).await?;
+    let jobs = match &args.job {
+        Some(name) => vec![super::lookup::live(client, Some(name)).await?],
+        None => {
+            let (mut jobs, _) = job_client::list(client, Default::default(), usize::MAX).await?;
+            jobs.retain(|job| !job.nodes.is_empty());
+            listing::Known::read_live(client, &jobs).await?
+        }
+    };
+    let of_job = jobs
+        .iter()
+        .flat_map(|job| job.tasks.iter().map(|task| ((&job.framework_id, &task.id), task)));
+    let of_job: BTreeMap<_, _> = of_job.collect();
+    let (lent, guaranteed): (Vec<_>, Vec<_>) =
+        cluster.tasks.iter().partition(|task| task.revocable);
+    let advice = |task: &TaskInstance| {
+        Some(Advice::of(task, of_job.get(&(&task.framework_id, &task.task_id))?.follows_use))
+    };
+    let mut all: Vec<_> = guaranteed.into_iter().filter_map(advice).collect();
+    let borrowers: BTreeSet<_> = lent.iter().map(|task| &task.framework_id).collect();
+    for job in jobs.iter().filter(|job| borrowers.contains(&job.framework_id)) {
+        let selector =
+            JobSelector { framework_id: job.framework_id.clone(), ..JobSelector::default() };
+        all.extend(
+            of_records(client, selector, |it| it.revocable && it.finished_ms.is_none()).await?,
+        );
+    }
+    Ok(all)
+}
+
+/// By the last attempt of each task.
+async fn of_records(
+    client: &Client,
+    job: JobSelector,
+    is_wanted: fn(&TaskAttempt) -> bool,
+) -> Result<Vec<Advice>, Failure> {
+    let request = GetJobRequest { job: Some(job.clone()), with_specification: true, attach: false };
+    let described =
+        client.jobs().get_job(request).await.ok().and_then(|it| it.into_inner().specification?.job);
+    let only = described.filter(|job| job.tasks.len() == 1).and_then(|mut job| job.tasks.pop());
+    let requested = only.and_then(|it| it.wanted?.resources);
+    let is_named =
+        |attempt: &&TaskAttempt| job.task_id.is_empty() || attempt.task_id == job.task_id;
+    let mut pages = TaskPages::new(job.clone(), &[]);
+    let mut all = Vec::new();
+    while let Some(page) = pages.next(client).await? {
+        let last = page.iter().filter_map(|task| task.attempts.last()).filter(is_named);
+        all.extend(
+            last.filter(|it| is_wanted(it))
+                .filter_map(|it| Advice::of_attempt(it, requested.as_ref())),
+        );
+    }
+    Ok(all)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_proto::v1::{Resources, Usage};
+    use headroom_proto::v1::Usage;
 
     #[test]
     fn only_promises_of_tasks_that_are_old_enough_free_something() {

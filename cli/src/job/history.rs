@@ -8,7 +8,7 @@ use clap::Args;
 use headroom_proto::v1::{EndedTask, GetEndedRequest, JobKind, Reason, TaskState};
 use serde::Serialize;
 
-use super::row;
+use super::{row, time_use::Record};
 use crate::amount;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
@@ -66,6 +66,18 @@ struct Ended {
     line: Option<String>,
     /// When its job was submitted.
     submitted_ms: Option<u64>,
+    queued_ms: Option<u64>,
+    fetching_ms: Option<u64>,
+    computing_ms: Option<u64>,
+    cpu_wait_ms: Option<u64>,
+    disk_wait_ms: Option<u64>,
+    throttled_ms: Option<u64>,
+    frozen_ms: Option<u64>,
+    asleep_ms: Option<u64>,
+    read_bytes: Option<u64>,
+    write_bytes: Option<u64>,
+    /// Why it was slow.
+    slowed_by: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -75,7 +87,20 @@ struct Listing {
 
 impl From<EndedTask> for Ended {
     fn from(task: EndedTask) -> Self {
+        let time = task.time_use.as_deref().map(Record::from);
+        let part = |of: fn(&Record) -> Option<u64>| time.as_ref().and_then(of);
         Self {
+            queued_ms: part(|it| it.queued_ms),
+            fetching_ms: part(|it| it.fetching_ms),
+            computing_ms: part(|it| Some(it.computing_ms)),
+            cpu_wait_ms: part(|it| it.cpu_wait_ms),
+            disk_wait_ms: part(|it| it.disk_wait_ms),
+            throttled_ms: part(|it| it.throttled_ms),
+            frozen_ms: part(|it| it.frozen_ms),
+            asleep_ms: part(|it| it.asleep_ms),
+            read_bytes: part(|it| it.read_bytes),
+            write_bytes: part(|it| it.write_bytes),
+            slowed_by: time.and_then(|it| it.cause),
             state: if task.continues {
                 "checkpointed".to_owned()
             } else {
@@ -175,7 +200,7 @@ async fn add_lines(ended: &mut [Ended], name: &str, client: &Client) -> Result<(
 }
 
 /// The highest rank leaves a narrow terminal first.
-const COLUMNS: [Column; 10] = [
+const COLUMNS: [Column; 11] = [
     Column::name("TASK", 12, 0),
     Column::word("STATE", 0),
     Column::number("CODE", 1),
@@ -186,6 +211,7 @@ const COLUMNS: [Column; 10] = [
     Column::number("MEMORY", 1),
     Column::sentence("CAUSE", 8, 1),
     Column::sentence("LINE", 12, 2),
+    Column::word("SLOWED BY", 2),
 ];
 
 fn cells(task: &Ended) -> [Item; COLUMNS.len()] {
@@ -209,6 +235,7 @@ fn cells(task: &Ended) -> [Item; COLUMNS.len()] {
         plain(format!("{memory}/{}", amount::memory_short(task.memory_mib))),
         plain(cause(task).unwrap_or_default()),
         plain(task.line.clone().unwrap_or_default()),
+        plain(task.slowed_by.clone().unwrap_or_default()),
     ]
 }
 

@@ -63,6 +63,7 @@ pub(crate) struct Attempt {
     has_stored_results: bool,
     /// Why its results are only on its node.
     store_problem: Option<String>,
+    time: Option<super::time_use::Record>,
 }
 
 impl From<&JobRecord> for Summary {
@@ -93,6 +94,7 @@ impl From<TaskAttempt> for Attempt {
         Self {
             state: state::state_word(it.state),
             reason: state::reason_word(it.reason),
+            time: it.time_use.as_deref().map(Into::into),
             task_id: it.task_id,
             framework_id: it.framework_id,
             start_id: it.start_id,

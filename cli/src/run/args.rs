@@ -152,7 +152,7 @@ pub(crate) struct TaskArgs {
     /// CPU request: 2, 0.5 or 500m [default: 1]
     #[arg(short, long, value_name = "CPUS", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) cpus: Option<Cpus>,
-    /// Memory request: 128MiB, 1.5GiB [default: 128MiB]
+    /// Memory request: 128MiB, 1.5GiB [default: 128MiB; a lent task grows as it needs]
     #[arg(short, long, value_name = "SIZE", allow_hyphen_values = true, help_heading = RESOURCES)]
     pub(super) memory: Option<Memory>,
     /// Disk request

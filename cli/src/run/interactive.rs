@@ -42,7 +42,9 @@ pub(super) async fn attend(
     let Some((task_id, framework_id)) = task.and_then(|tasks| tasks.clone().pop_first()) else {
         return pending().await;
     };
-    let code = session::attend(client, (&task_id, &framework_id), streams, argv, None).await?;
+    let code =
+        session::attend(client, (&task_id, &framework_id), streams, argv, session::Rights::OfTask)
+            .await?;
     // The task then exits by itself, and is recorded as finished and not as killed.
     let release = SignalTaskRequest { task_id, framework_id, signal: Signal::SIGALRM as i32 };
     let is_released = code == exit::OK && client.operator().signal_task(release).await.is_ok();

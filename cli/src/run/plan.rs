@@ -221,6 +221,7 @@ impl Plan {
             job: Job { lease_ms: lease.map(duration::millis), ..Job::default() },
             policy: JobTask {
                 no_requeue: args.no_requeue || lease.is_some(),
+                has_default_memory: args.memory.is_none(),
                 ..JobTask::default()
             },
             is_repeated: false,

@@ -5,6 +5,7 @@ use crate::{
     termination::{EndCause, Ending},
     unavailable::Absence,
 };
+use headroom_allocator_core::time_use::TimeUse;
 use serde::{Deserialize, Serialize};
 
 /// The signal that cannot be caught.
@@ -44,6 +45,14 @@ pub struct FinalUsage {
     pub cpu_wait_ns: Option<u64>,
     /// Maximum memory usage. For a promoted container, the larger value of both cgroups.
     pub memory_peak_bytes: Option<u64>,
+    /// The page cache that it has left. 0 also if its peak is too small to matter.
+    #[serde(default)]
+    pub cache_bytes: u64,
+    /// The agent adds this and the next field for a task that it has observed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_use: Option<TimeUse>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needed_peak_bytes: Option<u64>,
     /// Number of processes that the kernel killed for lack of memory.
     pub oom_kills: Option<u64>,
     /// Number of times that memory ran out at the container's own limit (cgroup v2).
@@ -66,8 +75,16 @@ impl FinalUsage {
             memory_peak_bytes: both(self.memory_peak_bytes, other.memory_peak_bytes, u64::max),
             oom_kills: both(self.oom_kills, other.oom_kills, u64::saturating_add),
             limit_ooms: both(self.limit_ooms, other.limit_ooms, u64::saturating_add),
-            absences: self.absences,
+            cache_bytes: self.cache_bytes.max(other.cache_bytes),
+            ..self
         }
+    }
+
+    /// Its peak without the page cache that the kernel could have dropped.
+    #[must_use]
+    pub fn peak_without_cache_bytes(&self) -> Option<u64> {
+        self.needed_peak_bytes
+            .or(self.memory_peak_bytes.map(|it| it.saturating_sub(self.cache_bytes)))
     }
 }
 

@@ -13,6 +13,7 @@ pub mod invariants;
 mod inventory;
 pub mod launch;
 mod lending;
+mod lent_sizes;
 mod limits;
 mod lost_agents;
 mod maintenance;
@@ -240,6 +241,9 @@ impl Machine {
                 self.promote(now, caller, &offers, promotion, refusal, effects)
             }
             Command::Resize(caller, name, size) => self.resize(now, caller, &name, size, effects),
+            Command::ResizeLent { task, size, promised_memory_milli_mib } => {
+                Ok(self.resize_lent(now, task, size, promised_memory_milli_mib, effects))
+            }
             Command::HandOver(caller, name) => self.hand_over(caller, &name, effects),
             Command::Decline { caller, offers, refusal } => {
                 self.decline(now, caller, &offers, refusal)

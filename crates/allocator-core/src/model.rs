@@ -52,6 +52,7 @@ pub mod shared_gpus;
 pub(crate) mod slot;
 pub(crate) mod state;
 pub mod tasks;
+pub mod time_use;
 pub(crate) mod unconfirmed;
 pub(crate) mod unreachable;
 pub mod volume;

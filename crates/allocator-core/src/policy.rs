@@ -11,6 +11,7 @@ pub(crate) mod gang_hosts;
 pub(crate) mod gang_search;
 pub(crate) mod gpu_shares;
 mod image_locality;
+pub(crate) mod lent_memory;
 pub(crate) mod limits;
 pub(crate) mod overcommit;
 pub mod queue;

@@ -6,6 +6,7 @@ use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
     tasks::{Eviction, Reason, TaskState},
+    time_use::TimeUse,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
@@ -48,6 +49,7 @@ pub struct Usage {
 pub struct Container {
     pub id: String,
     pub usage: Usage,
+    pub time_use: Option<TimeUse>,
     pub cause: Option<Cause>,
     pub results_kept_s: Option<u64>,
     pub was_warned: bool,
@@ -90,6 +92,14 @@ pub struct Attempt {
     pub exit_code: Option<i32>,
     pub request: Amounts,
     pub usage: Usage,
+    /// `None`: its node has not observed it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub time_use: Option<Box<TimeUse>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub queued_ms: Option<u64>,
+    /// From its launch to the start of its program.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fetching_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub reason: Reason,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -151,6 +161,9 @@ impl Attempt {
             exit_code: None,
             request: Amounts::ZERO,
             usage: Usage::default(),
+            time_use: None,
+            queued_ms: None,
+            fetching_ms: None,
             reason: Reason::None,
             cause: None,
             message: String::new(),

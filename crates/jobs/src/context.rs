@@ -42,7 +42,10 @@ pub struct Start {
     pub name: String,
     pub positions: Vec<usize>,
     pub is_batch: bool,
+    /// What it holds at first.
     pub resources: Resources,
+    /// Set: it may grow up to this, beyond its request.
+    pub max_memory_mib: Option<f64>,
     /// Where all ranks of its gang are.
     pub gang: Option<Arc<[Rank]>>,
 }

@@ -18,6 +18,7 @@ use crate::{
         cron, gang,
         service::{peers, replace, rollback, sizes},
     },
+    lent_sizes,
     limits::POLL_INTERVAL,
     spec::Apart,
     task::{Outcome, Stop},
@@ -153,6 +154,7 @@ fn poll(job: &mut Job, cx: &mut Context<'_>) {
         replace::drained(job, cx);
     }
     sizes::follow_use(job, cx);
+    lent_sizes::follow_use(job, cx);
     moves::follow(job, cx);
     checkpoints::poll(job, cx);
 }

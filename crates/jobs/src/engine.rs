@@ -26,6 +26,7 @@ use crate::{
     context::{Action, Context, Event, Now},
     controller::{self, updates},
     job::{Job, Status},
+    lent_sizes,
     limits::Limits,
     spec::Kind,
     starvation::Moves,
@@ -35,7 +36,7 @@ use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, State},
     record::Record,
-    tasks::{Task, TaskState, TaskStatus},
+    tasks::{Reason, Task, TaskState, TaskStatus},
     time::Time,
 };
 use std::{
@@ -472,6 +473,10 @@ fn of_task(state: &State, task: &Task, attempt: Attempt) -> Attempt {
         hostname: hostname(state, task.agent),
         request: task.request.amounts,
         is_lent: task.revocable,
+        message: match task.is_killed_for_memory() && attempt.reason == Reason::Preempted {
+            true => lent_sizes::MADE_ROOM.to_owned(),
+            false => attempt.message.clone(),
+        },
         ..attempt
     }
 }

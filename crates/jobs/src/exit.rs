@@ -27,7 +27,7 @@ pub(crate) enum Exit {
     Continues,
     /// Somebody has killed it.
     Killed,
-    /// It can never start as it is described.
+    /// It can never start as it is described, or never finish on these nodes.
     Refused,
 }
 

@@ -7,6 +7,7 @@ mod files;
 mod launch;
 mod record;
 mod result;
+mod times;
 
 pub use answers::{Counts, JobState, TaskView};
 pub use backlog::Backlog;
@@ -16,12 +17,15 @@ pub(crate) use launch::{Handover, Kill};
 pub use record::{Header, Status, Summary};
 pub use result::JobResult;
 
+pub use times::Statistics;
+
 use crate::{
     attempt::Attempts,
     bad_nodes::NodeRecords,
     context::{Event, FileProblem, Peers},
     results::Results,
     rollout::Rollout,
+    sizing::siblings::Siblings,
     spec::{After, JobSpec, Milestone, TaskSpec},
     task::{Outcome, Phase, Stage, Task, Tasks},
 };
@@ -98,6 +102,7 @@ pub(crate) struct ControllerState {
     /// The last run time of its tasks on an agent's guaranteed or lent resources, if they are short there.
     pub(crate) run_ms: BTreeMap<(AgentId, bool), u64>,
     pub(crate) last_batch: u32,
+    pub(crate) siblings: Siblings,
     pub(crate) rollout: Rollout,
     /// How a task has failed by its new specification.
     pub(crate) trial_failure: Option<String>,

@@ -1,5 +1,8 @@
 //! Sizes that follow use: upwards at once, downwards slowly, never below the use.
 
+pub(crate) mod growth;
+pub(crate) mod siblings;
+
 use std::time::Duration;
 
 /// A size grows to this multiple of the use.
@@ -8,14 +11,35 @@ const MARGIN: f64 = 1.15;
 const CLOSEST: f64 = 1.05;
 /// It shrinks in steps of at least this part, so that a node seldom gets orders.
 const LEAST_STEP: f64 = 0.05;
-/// A size that is not used halves in this time.
-const HALF_LIFE: Duration = Duration::from_secs(900);
-/// CPU use is averaged over this time: a task that starts is busy for a moment, and may use idle CPUs anyway.
-const CPU_AVERAGE: Duration = Duration::from_secs(60);
 pub const LEAST_CPUS: f64 = 0.01;
 pub const LEAST_MEMORY_MIB: f64 = 16.0;
 /// A run gets so much more memory than the last one had if that ended for it.
 pub const GROWTH: f64 = 2.0;
+
+/// How fast sizes follow.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// A size that is not used halves in this time.
+    half_life: Duration,
+    /// CPU use is averaged over this time: a task that starts is busy for a moment, and may use idle CPUs anyway.
+    cpu_average: Duration,
+}
+
+impl Pace {
+    pub const SERVICE: Self =
+        Self { half_life: Duration::from_secs(900), cpu_average: Duration::from_secs(60) };
+
+    /// A lent task may be over in seconds, so it is judged by a part of its age. Up to `settled` it only grows.
+    pub(crate) fn of_lent(age: Duration, settled: Duration) -> Self {
+        const PARTS: u32 = 8;
+        const MAX_HALF_LIFE: Duration = Duration::from_secs(300);
+        let half_life = (age / PARTS).clamp(Duration::from_secs(1), MAX_HALF_LIFE);
+        Self {
+            half_life: if age < settled { Duration::MAX } else { half_life },
+            cpu_average: half_life.min(Self::SERVICE.cpu_average),
+        }
+    }
+}
 
 /// One resource of a running task, in CPUs or MiB.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,21 +62,27 @@ pub struct Size {
 impl Size {
     /// The CPUs to hold from now on. `None`: as many as before. A task that lacks CPUs only waits, so an old peak does
     /// not count.
-    pub fn cpus(&mut self, now: Duration, seen: Seen) -> Option<f64> {
+    pub fn cpus(&mut self, now: Duration, seen: Seen, pace: Pace) -> Option<f64> {
         let passed = self.aim.map_or(Duration::ZERO, |(_, at)| now.saturating_sub(at));
-        let weight = 1.0 - (-passed.div_duration_f64(CPU_AVERAGE)).exp();
+        let weight = 1.0 - (-passed.div_duration_f64(pace.cpu_average)).exp();
         self.average += (seen.used - self.average) * weight;
-        self.follow(now, Seen { used: self.average, peak: None, ..seen }, LEAST_CPUS)
+        self.follow(now, Seen { used: self.average, peak: None, ..seen }, LEAST_CPUS, pace)
     }
 
     /// The same for memory. It stays above the forecast peak.
-    pub fn memory_mib(&mut self, now: Duration, seen: Seen) -> Option<f64> {
-        self.follow(now, Seen { peak: seen.peak.or(Some(seen.held)), ..seen }, LEAST_MEMORY_MIB)
+    pub fn memory_mib(&mut self, now: Duration, seen: Seen, pace: Pace) -> Option<f64> {
+        self.follow(
+            now,
+            Seen { peak: seen.peak.or(Some(seen.held)), ..seen },
+            LEAST_MEMORY_MIB,
+            pace,
+        )
     }
 
-    fn follow(&mut self, now: Duration, seen: Seen, least: f64) -> Option<f64> {
+    fn follow(&mut self, now: Duration, seen: Seen, least: f64, pace: Pace) -> Option<f64> {
         let (before, at) = self.aim.unwrap_or((seen.held, now));
-        let decayed = before * 0.5_f64.powf(now.saturating_sub(at).div_duration_f64(HALF_LIFE));
+        let decayed =
+            before * 0.5_f64.powf(now.saturating_sub(at).div_duration_f64(pace.half_life));
         // The forecast only stops the decay: it never exceeds what is held, so it would raise itself.
         let floor = (seen.used.max(seen.peak.unwrap_or_default()) * MARGIN).max(least).min(before);
         let is_tight = seen.used * CLOSEST > seen.held;
@@ -89,10 +119,12 @@ pub struct Run {
 /// The CPUs and MiB that the next run needs, by the last ones. `None`: they do not tell.
 #[must_use]
 pub fn next_run(runs: &[Run]) -> (Option<f64>, Option<f64>) {
-    // The peak includes cached files, which fill every limit. So what has sufficed is never raised.
+    // What has sufficed is never raised. A lent task may have grown beyond its request.
     let memory_mib = |run: &Run| match run.lacked_memory {
         true => Some(run.memory_mib * GROWTH),
-        false => Some(for_peak(run.peak_memory_mib?, LEAST_MEMORY_MIB).ceil().min(run.memory_mib)),
+        false => run.peak_memory_mib.map(|peak| {
+            for_peak(peak, LEAST_MEMORY_MIB).ceil().min(run.memory_mib.max(peak.ceil()))
+        }),
     };
     // Without a margin: a run that kept its whole node busy must fit there again.
     let cpus = |run: &Run| Some((run.used_cpus? * 10.0).floor().max(1.0) / 10.0);
@@ -111,7 +143,7 @@ mod tests {
     fn memory_after(seconds: u32, mut seen: Seen) -> f64 {
         let mut size = Size::default();
         for second in 0..seconds {
-            seen.held = size.memory_mib(SECOND * second, seen).unwrap_or(seen.held);
+            seen.held = size.memory_mib(SECOND * second, seen, Pace::SERVICE).unwrap_or(seen.held);
         }
         seen.held
     }
@@ -138,7 +170,7 @@ mod tests {
         let mut run = |seconds: std::ops::Range<u32>, used| {
             for second in seconds {
                 let seen = Seen { held, used, ..Seen::default() };
-                held = size.cpus(SECOND * second, seen).unwrap_or(held);
+                held = size.cpus(SECOND * second, seen, Pace::SERVICE).unwrap_or(held);
             }
             held
         };
@@ -153,6 +185,7 @@ mod tests {
         assert_eq!(next_run(&[Run { used_cpus: Some(1.97), ..run }]), (Some(1.9), Some(230.0)));
         assert_eq!(next_run(&[run, Run { lacked_memory: true, ..run }]).1, Some(1_024.0));
         assert_eq!(next_run(&[Run { peak_memory_mib: Some(512.0), ..run }]).1, Some(512.0));
+        assert_eq!(next_run(&[Run { peak_memory_mib: Some(2_048.0), ..run }]).1, Some(2_048.0));
     }
 
     proptest! {
@@ -162,7 +195,7 @@ mod tests {
             for (used, seconds) in uses {
                 now += SECOND * seconds;
                 let seen = Seen { held, used, peak: Some(used), limit: None };
-                held = size.memory_mib(now, seen).unwrap_or(held);
+                held = size.memory_mib(now, seen, Pace::SERVICE).unwrap_or(held);
                 prop_assert!(held >= used && held >= LEAST_MEMORY_MIB, "{held} for {used}");
             }
         }

@@ -89,6 +89,12 @@ pub struct TaskSpec {
     pub limit_memory_mib: Option<f64>,
     pub cpus_follow_use: bool,
     pub memory_follows_use: bool,
+    /// The memory of its request is a default, which does not limit it on lent resources.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_default_memory: bool,
+    /// What it leaves idle on lent resources is not lent again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub holds_request: bool,
     /// It starts again after every exit, until somebody kills it.
     pub always: bool,
     pub retries: u32,

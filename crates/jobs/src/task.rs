@@ -86,9 +86,12 @@ pub struct Task {
     pub counted_failures: u32,
     #[serde(skip_serializing_if = "is_default")]
     pub failures: Option<Failures>,
-    /// Its request since it has run out of memory.
+    /// The least that it requests since it has run out of memory, or had to leave a node.
     #[serde(skip_serializing_if = "is_default")]
     pub grown_memory_mib: Option<f64>,
+    /// How often it has left a node while it grew beyond its request.
+    #[serde(skip_serializing_if = "is_default")]
+    pub moves_for_memory: u8,
     /// The nodes that could not start it since its last counted failure.
     #[serde(skip_serializing_if = "is_default")]
     pub unstartable_on: Vec<String>,
@@ -123,6 +126,7 @@ impl Task {
             counted_failures: 0,
             failures: None,
             grown_memory_mib: None,
+            moves_for_memory: 0,
             unstartable_on: Vec::new(),
             failed_on: Vec::new(),
             banned_on: Vec::new(),
@@ -185,6 +189,7 @@ impl Task {
     pub(crate) fn reset(&mut self) {
         self.counted_failures = 0;
         self.failures = None;
+        self.moves_for_memory = 0;
         self.unstartable_on.clear();
         self.banned_on.clear();
         self.needed_disk_mib = 0;

@@ -24,7 +24,7 @@ pub fn of(process: impl Display) -> Vec<i32> {
 }
 
 /// Its number in each PID namespace, from that of `/proc` to its own.
-fn pids_of(process: impl Display) -> Vec<i32> {
+pub fn pids_of(process: impl Display) -> Vec<i32> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
     line.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()

@@ -8,6 +8,7 @@ use headroom_allocator_core::{
     resources::{Amounts, Resources},
     tasks::CheckResult,
     time::millis,
+    time_use::{TaskTotals, TimeUse},
 };
 use headroom_proto::v1::{self, check_status::Kind as Found};
 
@@ -30,6 +31,30 @@ pub fn usage_out(usage: Usage) -> v1::Usage {
         cpus: usage.cpus_milli.map(thousandths),
         memory_mib: usage.memory_milli_mib.map(thousandths),
     }
+}
+
+pub fn time_use_out(time_use: &TimeUse) -> v1::TimeUse {
+    v1::TimeUse {
+        computing_ms: time_use.computing_ms,
+        cpu_wait_ms: time_use.cpu_wait_ms,
+        disk_wait_ms: time_use.disk_wait_ms,
+        throttled_ms: time_use.throttled_ms,
+        frozen_ms: time_use.frozen_ms,
+        asleep_ms: time_use.asleep_ms,
+        cpu_limit_ms: time_use.cpu_limit_ms,
+        guard_ms: time_use.guard_ms,
+        idle_ms: time_use.idle_ms,
+        peak_cpus: time_use.peak_cpus_milli.map(thousandths),
+        read_bytes: time_use.read_bytes,
+        write_bytes: time_use.write_bytes,
+        refault_bytes: time_use.refault_bytes,
+        ..v1::TimeUse::default()
+    }
+}
+
+pub fn totals_out(totals: &TaskTotals) -> v1::TaskTotals {
+    let TaskTotals { time_use, cpu_seconds, peak_memory_mib } = *totals;
+    v1::TaskTotals { time_use: Some(time_use_out(&time_use)), cpu_seconds, peak_memory_mib }
 }
 
 pub fn thousandths(value: u64) -> f64 {

@@ -4,6 +4,7 @@ import os
 import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import closing
+from functools import cached_property
 from pathlib import PurePosixPath
 from typing import IO
 from urllib.parse import quote
@@ -66,12 +67,19 @@ class Client:
                 command, options, inputs, name=name, outputs=outputs, files=files, array=array, checkpoint=checkpoint
             )
 
-    def _only_lends(self) -> bool:
+    def _cluster_has(self, field: str) -> bool:
         try:
-            return bool(self._transport.json("GET", "/v1/nodes")["only_lends"])
+            return bool(self._transport.json("GET", "/v1/nodes").get(field))
         except HeadroomError:
             # An older allocator lacks this call. Any other error shows in the next one.
             return False
+
+    def _only_lends(self) -> bool:
+        return self._cluster_has("only_lends")
+
+    @cached_property
+    def _grows_lent_tasks(self) -> bool:
+        return self._cluster_has("grows_lent_tasks")
 
     def _snapshot(self, options: Options) -> Inputs:
         return Inputs(self._transport, options)
@@ -103,11 +111,15 @@ class Client:
         if options.max_time_s:
             task["max_completion_ms"] = round(options.max_time_s * 1000)
         cpus = 1 if options.cpus is None else options.cpus
+        memory_mib = 512 if options.memory_mib is None else options.memory_mib
         described: Json = {
             "task": task,
-            "wanted": {"resources": {"cpus": cpus, "memory_mib": options.memory_mib, "gpus": options.gpus}},
+            "wanted": {"resources": {"cpus": cpus, "memory_mib": memory_mib, "gpus": options.gpus}},
             "retries": options.retries,
         }
+        # An older allocator refuses the field.
+        if options.memory_mib is None and self._grows_lent_tasks:
+            described["has_default_memory"] = True
         if array:
             described.update(first_index=0, last_index=array - 1, max_running=options.max_running or 0)
         if checkpoint:

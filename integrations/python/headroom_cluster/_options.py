@@ -11,7 +11,8 @@ class Options:
 
     cpus: float | None = None
     """`None`: 1, or 0.5 for the lent tasks of an `Executor`."""
-    memory_mib: float = 512
+    memory_mib: float | None = None
+    """`None`: 512, and a lent task grows beyond that while its node can lend more."""
     gpus: float = 0
     revocable: bool | None = None
     """Whether it runs on lent resources. `None`: as HEADROOM_REVOCABLE says, or else if all nodes only lend."""

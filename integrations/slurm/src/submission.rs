@@ -427,6 +427,8 @@ fn framework(
         no_requeue: request.no_requeue,
         requeue_signal: spec::REQUEUE as i32,
         with_job_variables: true,
+        has_default_memory: request.shape.memory.is_none(),
+        holds_request: request.shape.is_exclusive,
         ..JobTask::default()
     };
     let gang = v1::JobGang {

@@ -6,7 +6,7 @@ use super::{FileId, ReadFailure, Reader, TaskFiles};
 /// Selects the files to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cadence {
-    /// Cheap files: CPU, memory usage, OOM kills and pressure. For a new task also memory.stat.
+    /// Cheap files: CPU, memory usage, OOM kills and pressure. For a task that is new or has grown, also memory.stat.
     Fast,
     /// All files, including memory.stat and block I/O totals, for which the kernel flushes its statistics.
     All,
@@ -65,7 +65,8 @@ impl TaskSampler {
             Kind::PsiCpu => !task.activity.is_idle || self.can_starve,
             Kind::MemoryStat => {
                 let is_first = sample.working_set_bytes.is_none();
-                (is_all || is_first) && task.activity.needs_memory_stat(&sample)
+                (is_all || is_first || self.can_starve && task.activity.has_leapt(&sample))
+                    && task.activity.needs_memory_stat(&sample)
             }
             Kind::Swap | Kind::IoStat | Kind::IoBytes => is_all,
         }

@@ -24,6 +24,10 @@ pub struct FileSample {
     pub inactive_file_bytes: Option<u64>,
     /// Active file pages, read as often. The working set has them, and the node counts them as available.
     pub active_file_bytes: Option<u64>,
+    /// File pages that no process has mapped, read as often. The kernel drops them before it kills.
+    pub cache_bytes: Option<u64>,
+    /// `memory_bytes` without them, read as often.
+    pub needed_bytes: Option<u64>,
     /// File pages that were read again soon after their eviction, read as often.
     pub refaults: Option<u64>,
     /// Memory that is in swap and nowhere else, read as often.
@@ -257,6 +261,9 @@ impl TaskFiles {
                 sample.refaults =
                     value("workingset_refault_file").or_else(|| value("workingset_refault"));
                 sample.set_working_set();
+                sample.cache_bytes = text.and_then(parse::cache_bytes);
+                let both = sample.memory_bytes.zip(sample.cache_bytes);
+                sample.needed_bytes = both.map(|(all, cache)| all.saturating_sub(cache));
                 // Cgroup v1 has it here. On v2 a page that was read back also keeps its place in swap.
                 sample.swap_bytes = value("swap").or(self
                     .charged_swap_bytes
@@ -290,6 +297,11 @@ fn v1_io(text: &[u8]) -> Option<(u64, u64)> {
 }
 
 impl FileSample {
+    /// The memory that the container cannot do without.
+    pub fn needed_with_swap_bytes(&self) -> Option<u64> {
+        Some(self.needed_bytes? + self.swap_bytes.unwrap_or(0))
+    }
+
     fn set_working_set(&mut self) {
         let both = self.memory_bytes.zip(self.inactive_file_bytes);
         // The two values are read one after the other, so the difference could be negative.
@@ -307,6 +319,7 @@ impl FileSample {
 
 /// `memory.stat` is read after so many omissions at the latest: the kernel also ages the pages of a sleeper.
 const MAX_OMISSIONS: u32 = 5;
+const MIN_LEAP_BYTES: u64 = 8 << 20;
 
 /// A cgroup's counters at earlier reads.
 #[derive(Debug, Default)]
@@ -324,6 +337,14 @@ impl Activity {
     pub(super) fn observe(&mut self, cpu_usage_ns: Option<u64>) {
         self.is_idle = cpu_usage_ns.is_some() && cpu_usage_ns == self.cpu_usage_ns;
         self.cpu_usage_ns = cpu_usage_ns;
+    }
+
+    /// Whether its memory has changed so much that `memory.stat` cannot wait for its turn.
+    pub(super) fn has_leapt(&self, sample: &FileSample) -> bool {
+        let both = self.at_memory_stat.zip(sample.memory_bytes);
+        both.is_some_and(|((_, before), now)| {
+            now.abs_diff(before) > MIN_LEAP_BYTES.max(before / 20)
+        })
     }
 
     /// Whether `memory.stat` has to be read, now that it is due.

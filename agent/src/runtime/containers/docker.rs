@@ -101,7 +101,7 @@ impl super::ContainerSpec {
     }
 
     /// The CPUs that its weight stands for: its request, or the part of it that `cpu_shares` leaves.
-    pub(super) fn weight_cpus(&self) -> f64 {
+    pub(crate) fn weight_cpus(&self) -> f64 {
         let shares = self.docker_options().map(|options| options.cpu_shares);
         let lower = shares.filter(|shares| (1..DEFAULT_CPU_SHARES).contains(shares));
         self.request_cpus * lower.map_or(1.0, |it| f64::from(it) / f64::from(DEFAULT_CPU_SHARES))

@@ -142,6 +142,9 @@ impl Write for Pipe<'_> {
 pub(super) enum Role<'a> {
     /// A program of the task.
     Command,
+    /// The same, but it can trace the task. Landlock lets no process trace one outside of its own domain, and a domain
+    /// cannot be joined. So this one gets none, and no sockets instead.
+    Debugger,
     /// Our own code. It stays out of the task's image, from which the C library would load modules into a process that
     /// has the supervisor's descriptors. `cache`: a directory of the node that it needs, though its task is isolated.
     Helper { cache: Option<&'a Path> },
@@ -166,8 +169,10 @@ pub(super) fn prepare<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<(), Setu
     }
     // As the user, because a file server may refuse root.
     if let Some(namespaces) = &plan.namespaces {
-        let restricted =
-            set_no_new_privs().and_then(|()| namespaces.restrict(plan.own_root.is_some()));
+        let restricted = set_no_new_privs().and_then(|()| match role {
+            Role::Debugger => Confinement::forbid_sockets(),
+            _ => namespaces.restrict(plan.own_root.is_some()),
+        });
         restricted.map_err(step("restrict it with Landlock"))?;
     }
     if is_in_image {
@@ -202,11 +207,11 @@ fn enter_file_system<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<bool, Set
         Role::Helper { cache } => {
             return enter(cache).and_then(|()| mount_volumes()).map(|()| false);
         }
-        Role::Command if !is_in_image => {
+        Role::Command | Role::Debugger if !is_in_image => {
             plan.hosts_file.iter().for_each(|file| try_to_mount_hosts(file));
             return enter(None).and_then(|()| mount_volumes()).map(|()| false);
         }
-        Role::Command => {}
+        Role::Command | Role::Debugger => {}
     }
     let limits = namespaces.filter(|_| !plan.image_mounts.is_empty()).and_then(|it| it.limits());
     let open_sources = || Trees::open(&plan.image_mounts, plan.user.as_ref(), limits.as_ref());

@@ -152,6 +152,31 @@ impl Confinement {
         HAS_DROPPED.store(Self::drop_capabilities().is_ok(), Ordering::Relaxed);
     }
 
+    /// Leaves this process only pairs of connected sockets. It allocates.
+    pub(super) fn forbid_sockets() -> Result<(), Errno> {
+        let compile = || -> Result<BpfProgram, BackendError> {
+            // A datagram socket can send to any address, and SOCK_RAW means the same for Unix sockets.
+            let has_type = |kind: i32| {
+                let is_it = SeccompCmpOp::MaskedEq(0xf);
+                SeccompRule::new(vec![SeccompCondition::new(
+                    1,
+                    SeccompCmpArgLen::Dword,
+                    is_it,
+                    kind as u64,
+                )?])
+            };
+            let pairs = vec![has_type(libc::SOCK_DGRAM)?, has_type(libc::SOCK_RAW)?];
+            let always = [libc::SYS_socket, libc::SYS_connect, libc::SYS_io_uring_setup]
+                .map(|call| (call, Vec::new()));
+            let rules = always.into_iter().chain([(libc::SYS_socketpair, pairs)]).collect();
+            let refusal = SeccompAction::Errno(Errno::EPERM as u32);
+            SeccompFilter::new(rules, SeccompAction::Allow, refusal, ARCH.try_into()?)?.try_into()
+        };
+        let program = compile().map_err(|_| Errno::EINVAL)?;
+        // The second one refuses the calls of the x32 kind, which would get around the first.
+        [program, by_number()].iter().try_for_each(|it| apply_filter(it).map_err(|_| Errno::last()))
+    }
+
     /// The last step before the task's program, or before its files are fetched.
     pub(super) fn enter(&self) -> Result<(), Errno> {
         set_no_new_privs()?;

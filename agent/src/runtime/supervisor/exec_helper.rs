@@ -3,8 +3,9 @@
 //! A command joins its task as a check does. Files are read and written as the sandbox's owner, with the sandbox as
 //! root directory, so that no link leads out of it.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::io::{self, BufWriter, Read as _};
+use std::io::{self, BufWriter, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Component, Path};
 use std::process::{Command as Process, ExitCode};
@@ -14,6 +15,7 @@ use nix::sys::stat::{Mode, fstat, umask};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, fork};
 use nix::unistd::{Gid, Uid, chroot, fchdir, fchown, geteuid, setgroups, setresgid, setresuid};
+use prost::Message as _;
 
 use super::child::{Role, exec, prepare};
 use super::isolation::Namespaces;
@@ -28,6 +30,10 @@ use crate::state::checkpoint;
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
 pub(crate) const ENTER: &str = "--enter";
+/// The same for a debugger.
+pub(crate) const DEBUG: &str = "--debug";
+/// Followed by the directory of the container's documents.
+pub(crate) const PROCESSES: &str = "--processes";
 /// Followed by the state directory, the sandbox, and a path there.
 pub(crate) const PACK: &str = "--pack";
 pub(crate) const UNPACK: &str = "--unpack";
@@ -55,10 +61,16 @@ pub(crate) fn command(action: &str) -> Process {
 /// `None`: this process is no visitor.
 pub(super) fn run() -> Option<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().skip(2).collect();
+    if let [action, dir] = &arguments[..]
+        && action == PROCESSES
+    {
+        return Some(finish(list_processes(Path::new(dir))));
+    }
     let [action, first, second, rest @ ..] = &arguments[..] else { return None };
     let done = match (action.to_str()?, rest) {
-        (ENTER, [user, argv @ ..]) => {
-            enter(Path::new(first), &second.to_string_lossy(), &user.to_string_lossy(), argv)
+        (action @ (ENTER | DEBUG), [user, argv @ ..]) => {
+            let role = if action == DEBUG { Role::Debugger } else { Role::Command };
+            enter(Path::new(first), role, &second.to_string_lossy(), &user.to_string_lossy(), argv)
         }
         (PACK, [path]) => {
             let layout = Layout::new(first);
@@ -74,14 +86,38 @@ pub(super) fn run() -> Option<ExitCode> {
         }
         _ => return None,
     };
-    Some(done.inspect_err(|reason| eprintln!("headroom: {reason}")).unwrap_or(FAILED).into())
+    Some(finish(done))
+}
+
+fn finish(done: Result<u8, String>) -> ExitCode {
+    done.inspect_err(|reason| eprintln!("headroom: {reason}")).unwrap_or(FAILED).into()
+}
+
+fn load(dir: &Path) -> Result<SupervisorSpec, String> {
+    let launch = checkpoint::load(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
+    Ok(launch.ok_or("the task has ended")?)
+}
+
+fn list_processes(dir: &Path) -> Result<u8, String> {
+    let (groups, _) = open_groups(&load(dir)?, Hierarchy::detect())?;
+    if groups.is_empty() {
+        return Err("its node has no cgroups; run `ps` there with `headroom exec`".into());
+    }
+    let pids: BTreeSet<_> =
+        groups.iter().flat_map(|group| group.procs().unwrap_or_default()).collect();
+    let list = super::process_list::list(pids);
+    io::stdout().write_all(&list.encode_to_vec()).map(|()| 0).map_err(|e| e.to_string())
 }
 
 /// Becomes the command. Returns only if that fails.
-fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, String> {
-    let launch =
-        checkpoint::load::<SupervisorSpec>(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
-    let container = launch.ok_or("the task has ended")?;
+fn enter(
+    dir: &Path,
+    role: Role<'_>,
+    term: &str,
+    user: &str,
+    argv: &[OsString],
+) -> Result<u8, String> {
+    let container = load(dir)?;
     let (groups, outer) = open_groups(&container, Hierarchy::detect())?;
     let mut launch = container.current(dir).ok_or("the task has ended")?;
     if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE)).map_err(|e| e.to_string())? {
@@ -89,6 +125,13 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
     }
     let argv = argv.iter().map(|word| word.to_string_lossy().into_owned());
     (launch.spec.command, launch.spec.one_output) = (Command::Argv(argv.collect()), false);
+    let is_strict = launch.spec.isolation.as_ref().is_some_and(|it| it.readable_dirs().is_some());
+    if is_strict && matches!(role, Role::Debugger) {
+        return Err(
+            "a node with isolation = \"strict\" allows no debugger; start the program under it"
+                .into(),
+        );
+    }
     if !user.is_empty() {
         change_user(&mut launch, user)?;
     }
@@ -109,7 +152,7 @@ fn enter(dir: &Path, term: &str, user: &str, argv: &[OsString]) -> Result<u8, St
     {
         return Ok(code);
     }
-    prepare(&plan, Role::Command)?;
+    prepare(&plan, role)?;
     if !term.is_empty() {
         // SAFETY: takes numbers only. The process leads a new session, so the terminal becomes its own.
         unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };

@@ -26,6 +26,7 @@ use crate::sys::pidfd;
 use headroom_agent_core::{exit::FinalUsage, unavailable::Absence};
 use headroom_server::children;
 
+const MIN_PEAK_WITH_CACHE_BYTES: u64 = 16 << 20;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time for killing remaining processes before the exit is written with a list of them.
 pub(crate) const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -225,7 +226,18 @@ fn usage_of(group: &ContainerCgroup) -> FinalUsage {
     let memory_peak_bytes = read("memory_peak_bytes", group.memory_peak_bytes());
     let oom_kills = read("oom_kills", group.oom_kills());
     let limit_ooms = read("limit_ooms", group.limit_ooms());
-    FinalUsage { cpu_usage_ns, cpu_wait_ns, memory_peak_bytes, oom_kills, limit_ooms, ..usage }
+    // The kernel flushes its statistics for that file, which would slow down a batch.
+    let matters = memory_peak_bytes > Some(MIN_PEAK_WITH_CACHE_BYTES);
+    let cache_bytes = if matters { group.cache_bytes().unwrap_or(0) } else { 0 };
+    FinalUsage {
+        cpu_usage_ns,
+        cpu_wait_ns,
+        memory_peak_bytes,
+        cache_bytes,
+        oom_kills,
+        limit_ooms,
+        ..usage
+    }
 }
 
 /// Waits for every ended child. Returns whether others are left.

@@ -49,7 +49,13 @@ impl Agent {
         let (meter, metered) = mpsc::channel(64);
         let (statuses, updates) = mpsc::channel(64);
         let (messages, said) = mpsc::channel(64);
-        let outputs = Outputs { meter, statuses, messages, inbox: orders.downgrade() };
+        let outputs = Outputs {
+            meter,
+            statuses,
+            messages,
+            timelines: tokio::sync::watch::channel(Vec::new()).1,
+            inbox: orders.downgrade(),
+        };
         let identity = AgentIdentity { agent_id: "A1".into(), address };
         let manager = TaskManager::recover(&config, bench.containers.clone(), &identity, outputs);
         let running = tokio::spawn(manager.expect("a task manager").run(inbox));

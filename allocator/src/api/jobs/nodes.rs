@@ -119,6 +119,7 @@ impl JobService {
             is_lent_default,
             reserves_numbers: true,
             has_gang_layouts: true,
+            grows_lent_tasks: true,
             only_lends,
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })

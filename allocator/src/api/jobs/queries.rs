@@ -35,7 +35,11 @@ impl JobService {
                 job.filter(|job| job.has_spec()).map(records::specification_with_progress);
             let manifest =
                 job.filter(|job| !job.summary().outputs.is_empty()).map(records::manifest_out);
-            Ok((selected, GetJobResponse { specification, manifest, ..found }))
+            let statistics = job
+                .filter(|_| !found.is_task)
+                .and_then(|job| records::statistics_out(state, job))
+                .map(Box::new);
+            Ok((selected, GetJobResponse { specification, manifest, statistics, ..found }))
         });
         found.await?
     }

@@ -28,8 +28,11 @@ impl OperatorService {
         let task = start.task_id.clone();
         let found = self.find(task.clone(), start.framework_id.clone()).await?;
         let (thing, what) = match &start.action {
-            Some(Action::Command(_) | Action::CommandAsUser(_)) => {
+            Some(Action::Command(_) | Action::CommandAsUser(_) | Action::Debug(_)) => {
                 (Thing::Task(&task), "ran a command in a task")
+            }
+            Some(Action::ListProcesses(_)) => {
+                (Thing::Task(&task), "listed the processes of a task")
             }
             Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
             Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
@@ -42,8 +45,15 @@ impl OperatorService {
             // To end a task is less than to act as its user.
             rights.act_as(&self.owner(&found).await?).await?;
         }
-        let is_command =
-            matches!(start.action, Some(Action::Command(_) | Action::CommandAsUser(_)));
+        let is_command = matches!(
+            start.action,
+            Some(
+                Action::Command(_)
+                    | Action::CommandAsUser(_)
+                    | Action::Debug(_)
+                    | Action::ListProcesses(_)
+            )
+        );
         if found.ended && is_command {
             return Err(Status::failed_precondition(format!("task {task:?} has ended")));
         }

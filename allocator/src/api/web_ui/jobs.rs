@@ -10,7 +10,7 @@ use crate::{
     jobs::{
         Jobs,
         overview::{Grid, grid},
-        records::{attempt_out, describe, job_out, resolve},
+        records::{attempt_out, describe, job_out, resolve, statistics_out},
     },
     state::history::{History, now_ms},
 };
@@ -72,6 +72,7 @@ pub(super) struct Details {
     task: Option<Value>,
     last_failure: Option<Value>,
     grid: Option<Grid>,
+    statistics: Option<Value>,
     /// Those that are in no array.
     instances: Vec<Instance>,
     undone: String,
@@ -132,6 +133,7 @@ fn details(
         task: found.task.as_ref().map(to_json),
         last_failure: last_failure(known, viewer).as_ref().map(to_json),
         grid: grid(known),
+        statistics: statistics_out(state, known).as_ref().map(to_json),
         instances: known
             .single_tasks()
             .map(|position| instance(history, known, position))

@@ -184,6 +184,7 @@ impl Subjects {
             Command::Access(_) => self.access,
             Command::OperatorKill(..)
             | Command::Move(_)
+            | Command::ResizeLent { .. }
             | Command::WorkSaved(_)
             | Command::RestoreProgress { .. }
             | Command::Uploading(..)

@@ -39,6 +39,14 @@ impl Machine {
         self.state.accounts.get_mut(task.account).past_use += cpus * seconds * self.use_weight;
     }
 
+    /// [`Self::charge`] counts a task's last size for all its time, so this corrects the time up to a change.
+    pub(crate) fn charge_resize(&mut self, before: &Task, after: &Task) {
+        let cpus = before.request.amounts.cpus() - after.request.amounts.cpus();
+        let seconds = self.state.now.since(before.since).as_secs_f64();
+        let past_use = &mut self.state.accounts.get_mut(before.account).past_use;
+        *past_use = (*past_use + cpus * seconds * self.use_weight).max(0.0);
+    }
+
     /// Changes what an account holds.
     #[inline]
     pub(crate) fn book<const ADDS: bool>(

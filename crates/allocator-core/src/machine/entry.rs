@@ -235,6 +235,7 @@ impl Machine {
             agent,
             role,
             account,
+            promised_memory_milli_mib: request.amounts.memory_milli_mib(),
             request,
             reserved: reserved.clone(),
             revocable,

@@ -138,7 +138,7 @@ impl Machine {
         reason: Reason,
         effects: &mut Vec<Effect>,
     ) {
-        let kill = Kill { grace: None, reason, at: now };
+        let kill = Kill { grace: None, reason, at: now, is_for_memory: false };
         if let Some(task) = self.held_task(now, id, held) {
             let state = TaskState::Killing;
             self.enter_task(Task { is_orphan: true, state, kill: Some(kill.into()), ..task });
@@ -159,6 +159,7 @@ impl Machine {
             role,
             account: self.account_for(role, &person),
             request: held.request.clone(),
+            promised_memory_milli_mib: held.request.amounts.memory_milli_mib(),
             reserved: self.reserved_of(agent, held),
             revocable: held.revocable,
             shared_gpu: held.shared_gpu,

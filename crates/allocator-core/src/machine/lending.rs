@@ -24,7 +24,8 @@ use crate::{
         tasks::{Reason, TaskState},
     },
     policy::overcommit::{
-        forecast, is_fresh, lendable, rescind_threshold, rounded_idle_cpus, unrequested_memory,
+        forecast, is_fresh, lendable, rescind_threshold, rounded_forecast_cpus, rounded_idle_cpus,
+        unrequested_memory,
     },
 };
 use std::time::Duration;
@@ -51,7 +52,7 @@ impl Machine {
             let cpus = if agent.lends_only {
                 rounded_idle_cpus(agent, settings)
             } else {
-                by_forecast.cpus_milli()
+                rounded_forecast_cpus(by_forecast.cpus_milli(), agent, settings)
             };
             let cpus = cpus.min(agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX));
             let memory = by_forecast.memory_milli_mib().max(unrequested_memory(agent, settings));

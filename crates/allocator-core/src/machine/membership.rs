@@ -254,6 +254,7 @@ impl Machine {
             task.usage.forecast.memory_milli_mib = of.memory_milli_mib.map(|_| 0);
             peaks = peaks.minus(before).plus(task.guaranteed_peaks());
         }
+        report.task_totals.sort_unstable_by_key(|(handle, _)| *handle);
         let has_more_disk = |before: &AgentReport| {
             report.free_disk_mib > before.free_disk_mib || report.free_inodes > before.free_inodes
         };

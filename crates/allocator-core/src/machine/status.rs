@@ -313,7 +313,7 @@ impl Machine {
     ) {
         let task = self.state.tasks.by_handle.get_mut(&handle);
         if let Some(task) = task.filter(|task| !task.state.is_terminal()) {
-            let kill = Kill { grace, reason, at: self.state.now };
+            let kill = Kill { grace, reason, at: self.state.now, is_for_memory: false };
             task.state = TaskState::Killing;
             task.kill = Some(kill.into());
             effects.push(Effect::Agent(task.agent, kill.order(handle)));

@@ -114,6 +114,7 @@ impl Machine {
             | Command::EndExecutor { .. }
             | Command::OperatorKill(..)
             | Command::Move(_)
+            | Command::ResizeLent { .. }
             | Command::WorkSaved(_)
             | Command::RestoreProgress { .. }
             | Command::Uploading(..)

@@ -139,6 +139,13 @@ pub enum Command {
     },
     /// A framework's task holds these CPUs and this memory from now on, as far as its agent has room.
     Resize(Caller, String, Usage),
+    /// The same for a lent task. If its node lacks memory that it needs already, some lent tasks are preempted.
+    ResizeLent {
+        task: TaskHandle,
+        size: Usage,
+        /// For so much it wins over the tasks that came later.
+        promised_memory_milli_mib: u64,
+    },
     /// A framework gives up its task. It runs on while another one takes its name.
     HandOver(Caller, String),
     /// A framework declines offers.

@@ -2,7 +2,10 @@
 
 use crate::{
     amounts::{ids::TaskHandle, ports::Ports, resources::Amounts},
-    model::forecast::{DayPeak, Quality, Warmup},
+    model::{
+        forecast::{DayPeak, Quality, Warmup},
+        time_use::TaskTotals,
+    },
 };
 use std::{collections::BTreeMap, ops::AddAssign, sync::Arc};
 
@@ -66,6 +69,16 @@ pub struct TaskUsage {
     pub gpus: Option<GpuUsage>,
     /// Of a lent task: the CPU time that it has used since its start.
     pub cpu_seconds: Option<f64>,
+    /// Its memory without the page cache that the kernel can drop.
+    pub needed_memory_milli_mib: Option<u64>,
+}
+
+impl TaskUsage {
+    /// Agents before 0.12 report only the working set.
+    #[must_use]
+    pub fn memory_need_milli_mib(&self) -> Option<u64> {
+        self.needed_memory_milli_mib.or(self.usage.memory_milli_mib)
+    }
 }
 
 /// An image in the caches of nodes, which keep those of each principal apart.
@@ -130,6 +143,8 @@ pub struct AgentReport {
     pub owners_cpus_now_milli: Option<u64>,
     /// The most that the node's operator allows lent tasks to use.
     pub max_lent_cpus_milli: Option<u64>,
+    /// It reports what its tasks need, so lent ones can grow there.
+    pub measures_need: bool,
     /// Its operator has listed its GPUs for lending.
     pub lends_gpus: bool,
     /// Time until its lending hours end. None: it lends at all hours.
@@ -152,4 +167,15 @@ pub struct AgentReport {
     pub guard: Option<Arc<[u8]>>,
     /// Disk, page cache and network metrics of the tasks that have some, encoded.
     pub task_io: Option<Arc<BTreeMap<TaskHandle, Vec<u8>>>>,
+    /// Of the tasks of jobs.
+    pub task_totals: Vec<(TaskHandle, TaskTotals)>,
+}
+
+impl AgentReport {
+    /// The core has sorted them.
+    #[must_use]
+    pub fn totals_of(&self, task: TaskHandle) -> Option<&TaskTotals> {
+        let at = self.task_totals.binary_search_by_key(&task, |(handle, _)| *handle).ok()?;
+        Some(&self.task_totals[at].1)
+    }
 }

@@ -18,6 +18,8 @@ pub struct Settings {
     pub cpu_margin_milli: u64,
     /// Part of a node's memory that is never lent, in thousandths.
     pub memory_margin_milli: u64,
+    /// For how long a lent task of a job holds all that it has requested.
+    pub idle_after: Duration,
     /// Whether anything is lent, until an operator decides.
     pub lending: LendingMode,
     /// Whether lent tasks are preempted for users below their fair share, and for requests that have waited for days.
@@ -33,8 +35,9 @@ impl Default for Settings {
             offer_timeout: Duration::from_secs(30),
             agent_timeout: Duration::from_secs(75),
             agent_losses: LossLimit::default(),
-            cpu_margin_milli: 50,
+            cpu_margin_milli: 0,
             memory_margin_milli: 100,
+            idle_after: Duration::from_secs(60),
             lending: LendingMode::On,
             fair_preemption: true,
             domain: None,

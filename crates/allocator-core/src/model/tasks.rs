@@ -44,6 +44,8 @@ pub struct Task {
     pub(crate) account: AccountSlot,
     /// What it holds, until it has ended.
     pub request: Resources,
+    /// Of a lent task: the memory for which it wins over later tasks, in thousandths of a MiB.
+    pub(crate) promised_memory_milli_mib: u64,
     /// The reserved part of that.
     pub reserved: Parts,
     /// Whether that is lent.
@@ -82,6 +84,8 @@ pub(crate) struct Kill {
     pub(crate) grace: Option<Duration>,
     pub(crate) reason: Reason,
     pub(crate) at: Time,
+    /// Lent tasks have grown, and it has to make room.
+    pub(crate) is_for_memory: bool,
 }
 
 impl Kill {
@@ -102,6 +106,11 @@ impl Task {
             kill: self.kill.clone(),
             ..*self
         }
+    }
+
+    #[must_use]
+    pub fn is_killed_for_memory(&self) -> bool {
+        self.kill.as_ref().is_some_and(|kill| kill.is_for_memory)
     }
 
     pub(crate) fn run_time(&self, now: Time) -> Duration {

@@ -88,6 +88,21 @@ impl State {
         (room, by)
     }
 
+    /// The lowest limit on an account's memory, in thousandths of a MiB.
+    pub(crate) fn memory_limit(&self, account: &Account) -> u64 {
+        let limits = self.limits_on(&account.person, account.role);
+        limits.map(|(_, limit)| limit.resources.memory_milli_mib()).min().unwrap_or(u64::MAX)
+    }
+
+    /// How much memory the limits leave for the lent tasks of an account together, with what those hold now.
+    pub(crate) fn lent_memory_within_limits(&self, account: &Account) -> u64 {
+        let left = |(limited, limit): (Limited, Limit)| {
+            let of_others = self.held_under(limited, &account.person).minus(account.lent);
+            limit.resources.minus(of_others).memory_milli_mib()
+        };
+        self.limits_on(&account.person, account.role).map(left).min().unwrap_or(u64::MAX)
+    }
+
     /// Whether a limit on resources applies to an account.
     pub(crate) fn is_limited(&self, account: &Account) -> bool {
         self.limits_on(&account.person, account.role).any(|(_, it)| it.resources != UNLIMITED)

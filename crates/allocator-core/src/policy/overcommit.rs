@@ -23,6 +23,9 @@ use crate::{
 /// resources.
 pub(crate) const STALE_STEPS: u32 = 5;
 
+/// A CPU of which owners leave so much counts as idle.
+const MIN_IDLE_CPU_MILLI: u64 = 750;
+
 /// Whether the agent's last report is recent enough to lend by it.
 pub(crate) fn is_fresh(agent: &Agent, now: Time, settings: &Settings) -> bool {
     agent.reported.is_some_and(|at| now.since(at) <= settings.step * STALE_STEPS)
@@ -36,12 +39,13 @@ pub(crate) fn ceiling(total: Amounts, settings: &Settings) -> Amounts {
     )
 }
 
-/// The most that tasks and outstanding offers may hold before an offer is rescinded: at most half of the safety
-/// margin more than is `lendable`. Usage changes a little with every report, and a framework loses the tasks that it
-/// launches on an offer just rescinded.
+/// The most that tasks and outstanding offers may hold before an offer is rescinded: half of the safety margin more
+/// than is `lendable`, and for CPUs at least a fortieth. Usage changes a little with every report, and a framework
+/// loses the tasks that it launches on an offer just rescinded.
 pub(crate) fn rescind_threshold(lendable: Amounts, settings: &Settings) -> Amounts {
     let margin = lendable.minus(ceiling(lendable, settings));
-    lendable.plus(Amounts::of(margin.cpus_milli() / 2, margin.memory_milli_mib() / 2))
+    let cpus_milli = (margin.cpus_milli() / 2).max(lendable.cpus_milli() / 40);
+    lendable.plus(Amounts::of(cpus_milli, margin.memory_milli_mib() / 2))
 }
 
 /// The predicted peak of the system and all guaranteed tasks, and the measured part of it. That
@@ -86,20 +90,33 @@ fn idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
 }
 
 /// The CPUs that an agent with `lends_only` lends. A task requests one CPU by default, and would wait for seconds
-/// whenever a little of the last idle one is in use. The idle class protects the owners anyway.
+/// whenever a part of the last idle one is in use. The idle class protects the owners anyway.
 pub(crate) fn rounded_idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
-    const ONE_CPU_MILLI: u64 = 1_000;
     const MIN_ROUNDED_MILLI: u64 = 250;
-    let all = ceiling(agent.total.amounts, settings).cpus_milli();
-    match idle_cpus(agent, settings) {
-        idle if idle < MIN_ROUNDED_MILLI => idle,
-        idle => idle.max(ONE_CPU_MILLI.min(all)),
-    }
+    round_up(idle_cpus(agent, settings), MIN_ROUNDED_MILLI, agent, settings)
 }
 
-/// Whether the agent lends more CPUs than are idle.
+/// The same for the CPUs that another agent's forecast leaves. Its owners are expected to need what that keeps.
+pub(crate) fn rounded_forecast_cpus(left_milli: u64, agent: &Agent, settings: &Settings) -> u64 {
+    round_up(left_milli, MIN_IDLE_CPU_MILLI, agent, settings)
+}
+
+fn round_up(cpus_milli: u64, min_part_milli: u64, agent: &Agent, settings: &Settings) -> u64 {
+    const ONE_CPU_MILLI: u64 = 1_000;
+    if cpus_milli % ONE_CPU_MILLI < min_part_milli {
+        return cpus_milli;
+    }
+    cpus_milli
+        .next_multiple_of(ONE_CPU_MILLI)
+        .min(ceiling(agent.total.amounts, settings).cpus_milli())
+}
+
+/// Whether the agent lends a CPU although its owners leave less than one.
 pub(crate) fn rounds_up(agent: &Agent, settings: &Settings) -> bool {
-    agent.lends_only && rounded_idle_cpus(agent, settings) > idle_cpus(agent, settings)
+    let idle_milli = idle_cpus(agent, settings);
+    agent.lends_only
+        && idle_milli < MIN_IDLE_CPU_MILLI
+        && rounded_idle_cpus(agent, settings) > idle_milli
 }
 
 /// Agents of earlier releases report only the average of a minute.

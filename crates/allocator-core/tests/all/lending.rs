@@ -605,7 +605,7 @@ fn an_agent_that_lends_only_lends_idle_cpus_at_once_and_promises_nothing() {
         FrameworkInfo { accepts_revocable: true, only_revocable: true, ..Default::default() };
     let (batch, effects) = cluster.framework("batch", lent);
     let offer = &offers(&effects, batch.framework)[0];
-    assert_eq!((offer.revocable, cpus(offer)), (true, 4_000 * 95 / 100 - 1_500));
+    assert_eq!((offer.revocable, cpus(offer)), (true, 3_000), "half a CPU is rounded up");
     assert_eq!(offer.resources.amounts.disk_milli_mib(), 9_000);
     cluster.launch(batch, offer, "build", 1_000);
 
@@ -693,14 +693,14 @@ fn a_lend_only_node_lends_what_is_idle_now_whatever_was_before() {
     let mut waiting = Waiting::new(true, 3_000);
     waiting.assert_says("crunch", &["no node can lend 3 CPUs", "until its agent reports"]);
     assert_eq!(waiting.report((2_000, 100), AgentReport::default()), []);
-    let busy = "it can lend 1.8 CPUs (3 CPUs needed): other processes use 2 of its 4 CPUs now";
+    let busy = "it can lend 2 CPUs (3 CPUs needed): other processes use 2 of its 4 CPUs now";
     waiting.assert_says("crunch", &[busy, "ask for fewer CPUs"]);
     let offered = waiting.report((100, 3_000), AgentReport::default());
     waiting.cluster.launch(waiting.batch, &offered[0], "crunch", 3_000);
     waiting.want("next", 1_000);
     waiting.assert_says("next", &["other lent tasks hold 3 CPUs until they finish"]);
     waiting.want("whole", 4_000);
-    waiting.assert_says("whole", &["it never lends more than 3.8 CPUs"]);
+    waiting.assert_says("whole", &["it never lends more than 3686.4 MiB"]);
 }
 
 #[test]

@@ -227,12 +227,11 @@ proptest! {
         held in 1_000u64..=4_000, lent in 1u64..=4_000, asked in 0u64..=5_000,
     ) {
         let mut node = Node::new(held);
-        let started = node.lend(lent).is_some();
-        prop_assert!(started == (lent <= 3_700), "lendable: 4 less 5 % less 0.1");
+        prop_assert!(node.lend(lent).is_some(), "3.9 idle CPUs are lent as 4");
         if let Some(offer) = node.offer(node.guest, false) {
             let promoted = node.promote(offer, "job", asked).is_ok();
-            prop_assert_eq!(promoted, started && held + asked <= 4_000);
-            let task = if promoted { (held + asked, 0) } else { (held, if started { lent } else { 0 }) };
+            prop_assert_eq!(promoted, held + asked <= 4_000);
+            let task = if promoted { (held + asked, 0) } else { (held, lent) };
             prop_assert_eq!(node.held_and_lent(), task);
         }
     }

@@ -51,6 +51,7 @@ enum Step {
     Accept(u8, u8, u64),
     Promote(u8, u8, u64),
     Resize(u8, u64),
+    ResizeLent(u8, u64),
     HandOver(u8),
     Decline(u8, u8, u64),
     Update(u8, u8),
@@ -104,6 +105,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         6 => (any::<u8>(), 0u8..4, 1u64..3_000).prop_map(|(a, n, c)| Step::Accept(a, n, c)),
         4 => (any::<u8>(), any::<u8>(), 1u64..3_000).prop_map(|(a, b, c)| Step::Promote(a, b, c)),
         4 => (any::<u8>(), 0u64..5_000).prop_map(|(a, b)| Step::Resize(a, b)),
+        4 => (any::<u8>(), 0u64..5_000).prop_map(|(a, b)| Step::ResizeLent(a, b)),
         3 => any::<u8>().prop_map(Step::HandOver),
         3 => (any::<u8>(), any::<u8>(), 0u64..20).prop_map(|(a, b, s)| Step::Decline(a, b, s)),
         2 => (any::<u8>(), any::<u8>()).prop_map(|(a, b)| Step::Update(a, b)),
@@ -355,6 +357,10 @@ impl World {
                 let size = Usage { cpus_milli: Some(milli), memory_milli_mib: Some(milli * 7) };
                 self.owned(at).map(|(caller, name)| Command::Resize(caller, name, size))
             }
+            Step::ResizeLent(at, milli) => pick(&self.launched, at).map(|(_, task, ..)| {
+                let size = Usage { cpus_milli: Some(milli), memory_milli_mib: Some(milli * 700) };
+                Command::ResizeLent { task, size, promised_memory_milli_mib: milli % 2 * 100_000 }
+            }),
             Step::HandOver(at) => {
                 self.owned(at).map(|(caller, name)| Command::HandOver(caller, name))
             }

@@ -7,6 +7,7 @@ use crate::{
     context::{Context, Event},
     exit::{self, Exit},
     job::Job,
+    lent_sizes,
     sizing::GROWTH,
     spec::{Kind, TaskSpec},
     task::{Failures, Outcome, Phase, Stop},
@@ -22,16 +23,17 @@ const MAX_UNSTARTABLE_ON: usize = 5;
 /// A crash loop is reported again after this time.
 const FAILING_REPEAT: Duration = Duration::from_secs(30 * 60);
 
+/// `verdict`: what the exit means, if the attempt alone does not tell.
 pub(super) fn settle(
     job: &mut Job,
     cx: &Context<'_>,
     position: usize,
-    attempt: &Attempt,
+    (attempt, verdict): (&Attempt, Option<Exit>),
     ran: Duration,
 ) {
     let (now, job_spec) = (cx.now, Arc::clone(job.spec()));
     let spec = job_spec.task(position);
-    let mut exit = Exit::of(attempt, spec);
+    let mut exit = verdict.unwrap_or_else(|| Exit::of(attempt, spec));
     if attempt.state == TaskState::Lost
         && matches!(attempt.reason, Reason::AgentLost | Reason::AgentGone)
     {
@@ -139,16 +141,18 @@ fn note_failure(
         job.controller.trial_failure = Some(format!("{} {}", attempt.task_id, attempt.describe()));
     }
     // A limit that somebody has chosen stays. With more than the largest node has, it could never start.
-    let grown_mib = (attempt.reason == Reason::MemoryLimit && spec.limit_memory_mib.is_none())
-        .then(|| {
-            let largest = cx
-                .state()
-                .agents
-                .iter()
-                .map(|agent| agent.total.amounts.memory_mib())
-                .fold(0.0, f64::max);
-            (job.request(position).memory_mib() * GROWTH).min(largest)
-        });
+    let grown_mib = (attempt.reason == Reason::MemoryLimit
+        && spec.limit_memory_mib.is_none()
+        && !lent_sizes::could_grow(spec, cx, attempt))
+    .then(|| {
+        let largest = cx
+            .state()
+            .agents
+            .iter()
+            .map(|agent| agent.total.amounts.memory_mib())
+            .fold(0.0, f64::max);
+        (job.request(position).memory_mib() * GROWTH).min(largest)
+    });
     job.tasks.update(position, |task| {
         task.grown_memory_mib = grown_mib.or(task.grown_memory_mib);
         let count = task.failures.map_or(0, |failures| failures.count).saturating_add(1);

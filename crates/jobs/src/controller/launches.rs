@@ -6,6 +6,7 @@ use crate::{
     job::Job,
     kinds::{batch, gang},
     lent_ports::LentPorts,
+    lent_sizes,
 };
 use headroom_allocator_core::{command::Command, effect::OfferMade, machine::DEFAULT_REFUSAL};
 use std::sync::Arc;
@@ -89,6 +90,7 @@ fn fill(job: &mut Job, cx: &mut Context<'_>, offer: &Arc<OfferMade>) -> bool {
             positions: vec![position],
             is_batch: false,
             resources,
+            max_memory_mib: lent_sizes::max_memory_mib(job, cx, offer, position),
             gang: None,
         });
         start.positions.iter().for_each(|position| job.expect(cx, *position, &start.name));

@@ -1,8 +1,7 @@
 //! The nodes that a task may start on.
 
-use crate::{context::Context, job::Job, kinds::gang, spec::Apart, task::Task};
+use crate::{context::Context, job::Job, kinds::gang, lent_sizes, spec::Apart, task::Task};
 use headroom_allocator_core::{
-    command::FrameworkInfo,
     request::{Nodes, Request},
     time::millis,
 };
@@ -46,7 +45,7 @@ fn within_lending_hours(
     if !cx.state().agents.have_lending_hours() {
         return None;
     }
-    let time_limit = borrower(job, cx)?.terms.time_limit;
+    let time_limit = job.borrower(cx)?.terms.time_limit;
     let would_fail = time_limit.is_some() && job.spec().task(position).no_requeue;
     if !would_fail && job.has_waited(cx.now.time, position) >= ELSEWHERE_FOR {
         return None;
@@ -55,12 +54,6 @@ fn within_lending_hours(
     nodes.lending_ms = millis(time_limit.unwrap_or(ASSUMED_RUN_TIME));
     let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
     could_host(job, cx, &request).then_some(request)
-}
-
-/// The job's framework, if it takes only lent resources.
-fn borrower<'a>(job: &Job, cx: &Context<'a>) -> Option<&'a FrameworkInfo> {
-    let info = &cx.state().frameworks.get(&job.framework?)?.info;
-    info.only_revocable.then_some(info)
 }
 
 fn could_host(job: &Job, cx: &Context<'_>, request: &Request) -> bool {
@@ -129,8 +122,8 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     let ports = job.spec().gang.as_ref().map_or(spec.ports, |spec| gang::ports(job, spec));
     Request {
         // Lent ports are not offered.
-        any_ports: if ports > 0 && borrower(job, cx).is_some() { 0 } else { ports },
+        any_ports: if ports > 0 && job.borrower(cx).is_some() { 0 } else { ports },
         nodes: (nodes != Nodes::default()).then(|| Arc::new(nodes)),
-        ..job.request(position).into()
+        ..lent_sizes::first_size(job, cx, position).into()
     }
 }

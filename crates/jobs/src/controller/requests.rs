@@ -1,7 +1,7 @@
 //! Asks the core for the resources of the next tasks.
 
 use super::nodes;
-use crate::{context::Context, job::Job, kinds::gang, spec::Apart, task::Stage};
+use crate::{context::Context, job::Job, kinds::gang, lent_sizes, spec::Apart, task::Stage};
 use headroom_allocator_core::{
     command::{Command, Want},
     request::Request,
@@ -37,7 +37,8 @@ pub(super) fn due(job: &Job, cx: &Context<'_>) -> Vec<usize> {
     let (considered, asked) = spec.array().map_or((usize::MAX, MAX_ASKED), |array| {
         let allowed = array
             .max_running
-            .map_or(usize::MAX, |most| most.saturating_sub(job.tasks.count_active()));
+            .map_or(usize::MAX, |most| most.saturating_sub(job.tasks.count_active()))
+            .min(lent_sizes::max_starts(job, cx));
         (MAX_CONSIDERED, job.launches.len().clamp(MIN_ASKED, MAX_ASKED).min(allowed))
     });
     let due = job

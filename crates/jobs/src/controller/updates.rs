@@ -8,12 +8,14 @@ use crate::{
     context::{Context, Event},
     job::{Job, Kill, Launch},
     kinds::{batch, service::volumes},
+    lent_sizes,
+    sizing::growth::Growth,
     task::{Outcome, Phase, Task},
 };
 use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
     tasks::{Reason, TaskState, TaskStatus},
-    time::Time,
+    time::{Time, millis},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -112,6 +114,7 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         agent: agent.id,
         node: Arc::clone(&agent.node),
         started_ms: None,
+        fetching_ms: None,
         positions,
         is_batch,
         since: is_new.then_some(cx.now.time),
@@ -130,6 +133,7 @@ pub(crate) fn launched(job: &mut Job, cx: &Context<'_>, handle: TaskHandle, is_n
         endpoint: None,
         sizes: Default::default(),
         sizes_saved: cx.now.time,
+        growth: None,
         handover: None,
         progress: None,
         saving: Default::default(),
@@ -155,6 +159,7 @@ pub(crate) fn attempt(
         exit_code: status.exit_code,
         signal: status.signal,
         usage: container.usage,
+        time_use: container.time_use.map(Box::new),
         was_warned: container.was_warned,
         eviction: container.eviction,
         results_expire_ms: container
@@ -182,6 +187,9 @@ pub(crate) fn running(
     if !launch.runs || launch.check != check {
         launch.changed_at = cx.now.time;
     }
+    if !launch.runs && !launch.is_batch {
+        launch.fetching_ms = launch.since.map(|since| millis(cx.now.time.since(since)));
+    }
     launch.runs = true;
     launch.started_ms.get_or_insert(update.finished_ms);
     launch.can_overlap = container.can_overlap;
@@ -206,7 +214,7 @@ pub(crate) fn running(
             cx,
             attempts,
             std::mem::replace(&mut launch.positions, Vec::from_iter(current)),
-            Duration::ZERO,
+            (Duration::ZERO, None),
         );
         launch.task_id.clone_from(&last.task_id);
         launch.started_ms = Some(last.started_ms);
@@ -225,10 +233,12 @@ pub(crate) fn running(
 pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, container: &Container) {
     let launch = exit.handle.and_then(|handle| job.launches.remove(&handle));
     let (first, is_batch) = first_task(job, &exit.task_id);
+    let growth = launch.as_ref().and_then(|launch| launch.growth);
     let (positions, since) = match launch {
         Some(launch) => {
             exit.task_id = launch.task_id;
             exit.started_ms = launch.started_ms;
+            exit.fetching_ms = launch.fetching_ms;
             (launch.positions, launch.since)
         }
         None => {
@@ -247,13 +257,8 @@ pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, contain
         [] => vec![exit],
         started => started.iter().map(|task| batch::attempt_of(task, &exit)).collect(),
     };
-    record(
-        job,
-        cx,
-        attempts,
-        positions,
-        since.map_or(Duration::MAX, |since| cx.now.time.since(since)),
-    );
+    let ran = since.map_or(Duration::MAX, |since| cx.now.time.since(since));
+    record(job, cx, attempts, positions, (ran, growth));
 }
 
 /// Fails the tasks of the job's last request.
@@ -274,7 +279,7 @@ pub(crate) fn refused(job: &mut Job, cx: &Context<'_>, framework: FrameworkId, m
         );
         let refusal =
             attempt(framework, &status.saying(message), &Container::default(), cx.now.unix_ms);
-        record(job, cx, vec![refusal], vec![position], Duration::ZERO);
+        record(job, cx, vec![refusal], vec![position], (Duration::ZERO, None));
     }
 }
 
@@ -284,13 +289,18 @@ fn record(
     cx: &Context<'_>,
     attempts: Vec<Attempt>,
     mut positions: Vec<usize>,
-    ran: Duration,
+    (ran, growth): (Duration, Option<Growth>),
 ) {
     for mut attempt in attempts {
         let position = job.spec().position(&attempt.task_id);
         attempt.continues = (attempt.reason, attempt.exit_code)
             == (Reason::CommandFailed, Some(checkpoint::EXIT_CODE))
             && position.is_some_and(|position| job.spec().task(position).checkpoint.is_some());
+        attempt.queued_ms =
+            job.queued_ms(&attempt.task_id, attempt.started_ms, attempt.fetching_ms);
+        let verdict = position
+            .filter(|position| positions.contains(position))
+            .and_then(|position| lent_sizes::exited(job, cx, position, &mut attempt, growth));
         let is_new = job.attempts.add(attempt.clone());
         let has_succeeded = attempt.state == TaskState::Finished;
         if is_new && has_succeeded && attempt.usage.memory_kills > 0 {
@@ -328,7 +338,7 @@ fn record(
         };
         if is_own || is_late_success {
             detach(job, position);
-            exits::settle(job, cx, position, &attempt, ran);
+            exits::settle(job, cx, position, (&attempt, verdict), ran);
         } else if is_new {
             checkpoints::note_late_exit(job, position, &attempt);
         }
@@ -383,7 +393,7 @@ pub(super) fn find_lost(job: &mut Job, cx: &Context<'_>) {
                     message: message.to_owned(),
                     ..lost
                 };
-                record(job, cx, vec![lost], vec![position], Duration::MAX);
+                record(job, cx, vec![lost], vec![position], (Duration::MAX, None));
             }
             Phase::Launched { agent, .. } if cx.state().agents.get(agent).is_some() => {
                 job.requeue(position);

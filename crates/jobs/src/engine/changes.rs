@@ -146,6 +146,7 @@ impl Engine {
         header.summary = Summary { name: std::mem::take(&mut header.summary.name), ..summary };
         header.dependencies = dependencies;
         header.min_handle = moment.next_handle.number();
+        header.resubmitted_ms = moment.now.unix_ms;
         self.admitted(moment.now, number);
         Ok(number)
     }
@@ -377,6 +378,7 @@ impl Engine {
         }
         header.summary = summary;
         header.min_handle = moment.next_handle.number();
+        header.resubmitted_ms = moment.now.unix_ms;
         header.dependencies = dependencies;
         if is_finished {
             header.is_paused = header.held_by.is_some();

@@ -79,7 +79,16 @@ impl Engine {
         {
             return Some(why);
         }
-        if let Some((_, launch)) = position.and_then(|position| job.launch_of(position)) {
+        if let Some((handle, launch)) = position.and_then(|position| job.launch_of(position)) {
+            if let Some(found) =
+                job.times_so_far(state, handle, launch).and_then(|it| it.diagnose())
+            {
+                let summary = format!(
+                    "{} runs on {}, and {}",
+                    launch.task_id, launch.node.hostname, found.summary
+                );
+                return Some(settled(summary, vec![found.advice]));
+            }
             return Some(match (&task?.id, launch.is_batch) {
                 (_, false) => Explanation::Core(launch.name.to_string()),
                 (id, true) if *id == launch.task_id => settled(

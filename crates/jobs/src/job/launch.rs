@@ -3,12 +3,12 @@
 use super::Job;
 use crate::{
     context::Context,
-    sizing::Size,
+    sizing::{Size, growth::Growth},
     starvation::Progress,
     task::{Outcome, Phase, Stop},
 };
 use headroom_allocator_core::{
-    command::{Caller, Command, ExpectedAgent},
+    command::{Caller, Command, ExpectedAgent, FrameworkInfo},
     ids::{AgentId, FrameworkId, TaskHandle},
     node::Node,
     time::Time,
@@ -24,6 +24,8 @@ pub struct Launch {
     pub agent: AgentId,
     pub node: Arc<Node>,
     pub started_ms: Option<u64>,
+    /// From the launch to that start. `None`: this leader has not seen both, or it is a batch.
+    pub(crate) fetching_ms: Option<u64>,
     /// The tasks that it runs, or may still. Empty: it counts for none.
     pub(crate) positions: Vec<usize>,
     pub(crate) is_batch: bool,
@@ -42,6 +44,8 @@ pub struct Launch {
     /// Of CPUs and memory.
     pub(crate) sizes: [Size; 2],
     pub(crate) sizes_saved: Time,
+    /// Of one that runs on lent resources.
+    pub(crate) growth: Option<Growth>,
     pub(crate) handover: Option<Handover>,
     /// Of one that runs on lent resources.
     pub(crate) progress: Option<Progress>,
@@ -96,6 +100,12 @@ impl Job {
             framework: self.framework.unwrap_or(FrameworkId::from_number(0)),
             session: cx.session,
         }
+    }
+
+    /// The job's framework, if it takes only lent resources.
+    pub(crate) fn borrower<'a>(&self, cx: &Context<'a>) -> Option<&'a FrameworkInfo> {
+        let info = &cx.state().frameworks.get(&self.framework?)?.info;
+        info.only_revocable.then_some(info)
     }
 
     /// Notes that a task is in the launch of this name, which is about to be ordered.

@@ -50,6 +50,9 @@ pub struct Header {
     /// The latest last. A finished job gets a new one when it is retried.
     pub frameworks: Vec<FrameworkId>,
     pub submitted_ms: u64,
+    /// When it was last retried or changed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub resubmitted_ms: u64,
     pub started_ms: Option<u64>,
     pub cancelled_by: String,
     /// What a client has said its result is.

@@ -5,6 +5,7 @@ use crate::{
     attempt::{Attempt, BatchTask},
     context::{Context, Start},
     job::Job,
+    lent_sizes,
 };
 use headroom_allocator_core::{
     effect::OfferMade,
@@ -95,7 +96,15 @@ pub(crate) fn make(
         .find(|it| !launched.contains_key(&name(&task_id, *it)))?;
     job.controller.last_batch = number;
     let name = name(&task_id, number);
-    Some(Start { name, positions, is_batch: true, resources: resources.clone(), gang: None })
+    let max_memory_mib = lent_sizes::max_memory_mib(job, cx, offer, first);
+    Some(Start {
+        name,
+        positions,
+        is_batch: true,
+        resources: resources.clone(),
+        max_memory_mib,
+        gang: None,
+    })
 }
 
 /// The attempt of a task that has started in a batch. `launch`: what the update says of the batch as a whole.
@@ -104,6 +113,7 @@ pub(crate) fn attempt_of(task: &BatchTask, launch: &Attempt) -> Attempt {
         task_id: task.task_id.clone(),
         container_id: task.container_id.clone(),
         started_ms: Some(task.started_ms),
+        fetching_ms: None,
         ..launch.clone()
     };
     let Some(finished_ms) = task.succeeded_ms else { return own };
@@ -117,6 +127,7 @@ pub(crate) fn attempt_of(task: &BatchTask, launch: &Attempt) -> Attempt {
         exit_code: Some(0),
         signal: None,
         usage: task.usage,
+        time_use: None,
         ..own
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     context::{Action, Context, Start},
     job::{Job, Launch},
     lent_ports::LentPorts,
+    lent_sizes,
     spec::GangSpec,
     task::{Outcome, Phase, Stage},
 };
@@ -176,7 +177,15 @@ pub(crate) fn launch(
             let name = job.spec().task_id(position);
             job.expect(cx, position, &name);
             let (resources, gang) = (place.resources.clone(), Some(Arc::clone(&ranks)));
-            Start { name, positions: vec![position], is_batch: false, resources, gang }
+            let max_memory_mib = lent_sizes::max_memory_mib(job, cx, offer, position);
+            Start {
+                name,
+                positions: vec![position],
+                is_batch: false,
+                resources,
+                max_memory_mib,
+                gang,
+            }
         };
         let starts: Vec<_> = there.map(start).collect();
         let is_unused = starts.is_empty();

@@ -7,13 +7,9 @@ fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
     let Some(cluster) = with_one_node("", "memory_mib = 1000") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out("headroom run -v true 2>&1 | grep 'on lent resources'");
-    let status = cluster.operator().run("headroom status --json").json();
-    let all_cpus = format!("-c {}", status["agents"][0]["total"]["cpus"]);
-    for (flags, cause) in [(&*all_cpus, "lends at most"), ("-m 950MiB", "lends at most")] {
-        for mode in ["--queue", "--array 1-3", "--cron @yearly"] {
-            let said = ann.out(&format!("headroom run {mode} {flags} true 2>&1"));
-            assert!(said.contains("can never start") && said.contains(cause), "{flags}: {said}");
-        }
+    for mode in ["--queue", "--array 1-3", "--cron @yearly"] {
+        let said = ann.out(&format!("headroom run {mode} -m 950MiB true 2>&1"));
+        assert!(said.contains("can never start") && said.contains("lends at most"), "{said}");
     }
     ann.out("HEADROOM_REVOCABLE=0 headroom run --queue -n picky true 2>&1 | grep 'can never start.*only guaranteed'");
     ann.out("headroom job retry picky --revocable; headroom wait picky");

@@ -175,7 +175,7 @@ fn a_job_takes_as_many_nodes_as_its_tasks_need() {
         assert_eq!(out, format!("{expected}\n2 12"), "{options}");
     }
     ann.fails("sbatch -N1 -n12 job.sh", "--nodes keeps its tasks on one node");
-    ann.fails("sbatch -n19 job.sh", "--ntasks=19 does not fit on the 2 nodes");
+    ann.fails("sbatch -n21 job.sh", "--ntasks=21 does not fit on the 2 nodes");
 }
 
 #[test]

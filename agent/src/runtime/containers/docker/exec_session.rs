@@ -32,7 +32,10 @@ impl Daemon {
     ) -> Result<i32, DockerError> {
         let name = self.docker_id(id).await?;
         match action {
-            Action::Command(command) => self.attend(&name, command, None, caller).await,
+            Action::ListProcesses(_) => Err(refused("list its processes", "the agent does that")),
+            Action::Command(command) | Action::Debug(command) => {
+                self.attend(&name, command, None, caller).await
+            }
             Action::CommandAsUser(asked) => {
                 let command = asked.command.unwrap_or_default();
                 self.attend(&name, command, Some(asked.user), caller).await

@@ -64,7 +64,8 @@ impl Watch {
             usage.cpu_usage_ns = increase(usage.cpu_usage_ns, &mut cpu_before);
             usage.cpu_wait_ns = increase(usage.cpu_wait_ns, &mut wait_before);
             result.cpu_wait_ns = usage.cpu_wait_ns;
-            (result.cpu_ns, result.peak_bytes) = (usage.cpu_usage_ns, usage.memory_peak_bytes);
+            result.cpu_ns = usage.cpu_usage_ns;
+            result.peak_bytes = usage.peak_without_cache_bytes();
             // The container's counters and its exit have to be this task's own.
             let is_clean = exit.outcome == Outcome::Exited(0)
                 && !exit.kill_requested

@@ -1,7 +1,11 @@
 //! Has the sizes of running tasks follow their use.
 
 use super::NO_CAPACITY_AFTER;
-use crate::{context::Context, job::Job, sizing::Seen};
+use crate::{
+    context::Context,
+    job::Job,
+    sizing::{Pace, Seen},
+};
 use headroom_allocator_core::{
     command::{Command, Usage},
     tasks::TaskState,
@@ -17,8 +21,12 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
         return;
     }
     for (handle, launch) in &mut job.launches {
-        let task =
-            cx.state().tasks.by_handle.get(handle).filter(|task| task.state == TaskState::Running);
+        let task = cx
+            .state()
+            .tasks
+            .by_handle
+            .get(handle)
+            .filter(|task| task.state == TaskState::Running && !task.revocable);
         let position =
             launch.positions.first().filter(|position| job.tasks.get(**position).stop.is_none());
         let Some((task, &position)) = task.zip(position) else { continue };
@@ -41,11 +49,11 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
         let size = Usage {
             cpus_milli: cpus
                 .filter(|_| one.cpus_follow_use)
-                .and_then(|it| cpu_size.cpus(time, it))
+                .and_then(|it| cpu_size.cpus(time, it, Pace::SERVICE))
                 .map(milli),
             memory_milli_mib: memory
                 .filter(|_| one.memory_follows_use)
-                .and_then(|it| memory_size.memory_mib(time, it))
+                .and_then(|it| memory_size.memory_mib(time, it, Pace::SERVICE))
                 .map(milli),
         };
         if size != Usage::default() {
