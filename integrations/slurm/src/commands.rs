@@ -7,6 +7,7 @@ pub(crate) mod sbatch;
 pub(crate) mod sbcast;
 pub(crate) mod scancel;
 pub(crate) mod scontrol;
+pub(crate) mod seff;
 pub(crate) mod sinfo;
 pub(crate) mod squeue;
 pub(crate) mod srun;

@@ -407,6 +407,8 @@ pub(crate) struct Filter<'a> {
     /// Long names.
     pub(crate) states: Vec<&'static str>,
     pub(crate) nodes: Vec<String>,
+    /// It takes a call for each running job.
+    pub(crate) needs_usage: bool,
 }
 
 impl Filter<'_> {
@@ -454,7 +456,10 @@ impl Filter<'_> {
                 && (job.record.started_ms.is_some() || job.record.last_attempt.is_some())
             {
                 rows.push(Row::of_gang(&job, &cluster.tasks(&job.record, Vec::new()).await?));
-            } else if job.record.last_attempt.is_some() && !job.record.state().is_final() {
+            } else if !job.record.state().is_final()
+                && (job.record.last_attempt.is_some()
+                    || self.needs_usage && job.record.started_ms.is_some())
+            {
                 let task = cluster.get(selector(&job.record, None), false).await?.task;
                 rows.extend(task.map(|task| Row::of_task(&job, &task)));
             } else {
@@ -541,6 +546,18 @@ pub(crate) async fn add_specs(cluster: &Cluster, jobs: &mut [Job]) -> Result<(),
         job.spec = Some(cluster.spec(&job.record).await?.into());
     }
     Ok(())
+}
+
+/// The rows of the jobs with these IDs, finished or not.
+pub(crate) async fn named<'a>(
+    cluster: &Cluster,
+    ids: impl Iterator<Item = &'a str>,
+) -> Result<Vec<Row>, Error> {
+    let ids = cluster.resolve(JobId::parse_all(ids)?).await?;
+    let filter = Filter { ids, needs_usage: true, ..Filter::default() };
+    let numbers = filter.ids.iter().map(|id| id.number).collect();
+    let request = headroom_proto::v1::ListJobsRequest { all: true, numbers, ..Default::default() };
+    filter.rows(cluster, filter.jobs(cluster.jobs(request).await?)).await
 }
 
 #[cfg(test)]

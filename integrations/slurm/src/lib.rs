@@ -40,15 +40,15 @@ pub use install::{InstallError, Installed, install};
 pub use syntax::values::parse_signal;
 
 use cluster::Cluster;
-use commands::{accounts, sacct, sbatch, sbcast, scancel, scontrol, sinfo, squeue, srun};
+use commands::{accounts, sacct, sbatch, sbcast, scancel, scontrol, seff, sinfo, squeue, srun};
 use error::Error;
 use headroom_client::Allocators;
 use std::{ffi::OsString, pin::Pin};
 
 /// The names under which the `headroom` binary acts as Slurm.
-pub const COMMANDS: [&str; 10] = [
-    "sacct", "sacctmgr", "sbatch", "sbcast", "scancel", "scontrol", "sinfo", "squeue", "srun",
-    "sshare",
+pub const COMMANDS: [&str; 12] = [
+    "sacct", "sacctmgr", "sbatch", "sbcast", "scancel", "scontrol", "seff", "sinfo", "squeue",
+    "srun", "sshare", "sstat",
 ];
 
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
@@ -107,6 +107,8 @@ async fn dispatch(
         "sbcast" => sbcast::run(arguments),
         "scancel" => scancel::run(arguments, cluster).await,
         "scontrol" => scontrol::run(arguments, cluster).await,
+        "seff" => seff::run(arguments, cluster).await,
+        "sstat" => sacct::run_sstat(arguments, cluster).await,
         "sinfo" => sinfo::run(arguments, cluster).await,
         "squeue" => squeue::run(arguments, cluster).await,
         "srun" => srun::run(arguments, cluster, watchdog).await,

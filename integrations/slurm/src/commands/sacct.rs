@@ -1,9 +1,9 @@
-//! `sacct`: lists jobs with their results, for as long as their records are kept.
+//! `sacct` lists jobs with their results, for as long as their records are kept. `sstat` has its fields for running ones.
 
 use super::common;
 use crate::{
     cluster::{Cluster, login},
-    error::{Error, invalid, print},
+    error::{Error, invalid, note, print},
     job::{self, Filter, Row, State},
     layout::shape::Size,
     request::CLUSTER_NAME,
@@ -15,7 +15,7 @@ use crate::{
         time, values,
     },
 };
-use headroom_proto::v1::{JobState, ListJobsRequest};
+use headroom_proto::v1::{JobState, ListJobsRequest, TaskAttempt, TimeUse};
 use nix::unistd::Uid;
 use std::{env, ffi::OsString};
 
@@ -28,16 +28,20 @@ const OPTIONS: Table = "
 const DEFAULT_FORMAT: &str = "JobID,JobName,Partition,Account,AllocCPUS,State,ExitCode";
 /// `--long`. A field with a width here is not measured, and stays empty.
 const LONG_FORMAT: &str = "
-    JobID JobIDRaw JobName Partition MaxVMSize%10 MaxVMSizeNode%14 MaxVMSizeTask%14 AveVMSize%10 MaxRSS MaxRSSNode%10
-    MaxRSSTask%10 AveRSS%10 MaxPages%8 MaxPagesNode%12 MaxPagesTask%14 AvePages%10 MinCPU%10 MinCPUNode%10 MinCPUTask%10
-    AveCPU%10 NTasks AllocCPUS Elapsed State ExitCode AveCPUFreq%10 ReqCPUFreqMin%13 ReqCPUFreqMax%13 ReqCPUFreqGov%13
-    ReqMem ConsumedEnergy%14 MaxDiskRead%12 MaxDiskReadNode%15 MaxDiskReadTask%15 AveDiskRead%14 MaxDiskWrite%12
-    MaxDiskWriteNode%16 MaxDiskWriteTask%16 AveDiskWrite%14 ReqTRES AllocTRES TRESUsageInAve%14 TRESUsageInMax%14
+    JobID JobIDRaw JobName Partition MaxVMSize%10 MaxVMSizeNode%14 MaxVMSizeTask%14 AveVMSize%10 MaxRSS MaxRSSNode
+    MaxRSSTask%10 AveRSS MaxPages%8 MaxPagesNode%12 MaxPagesTask%14 AvePages%10 MinCPU MinCPUNode%10 MinCPUTask%10
+    AveCPU NTasks AllocCPUS Elapsed State ExitCode AveCPUFreq%10 ReqCPUFreqMin%13 ReqCPUFreqMax%13 ReqCPUFreqGov%13
+    ReqMem ConsumedEnergy%14 MaxDiskRead MaxDiskReadNode%15 MaxDiskReadTask%15 AveDiskRead MaxDiskWrite
+    MaxDiskWriteNode%16 MaxDiskWriteTask%16 AveDiskWrite ReqTRES AllocTRES TRESUsageInAve%14 TRESUsageInMax%14
     TRESUsageInMaxNode%18 TRESUsageInMaxTask%18 TRESUsageInMin%14 TRESUsageInMinNode%18 TRESUsageInMinTask%18
     TRESUsageInTot%14 TRESUsageOutMax%15 TRESUsageOutMaxNode%19 TRESUsageOutMaxTask%19 TRESUsageOutAve%15
     TRESUsageOutTot%15";
-const ALSO_UNMEASURED: &str =
-    "UserCPU%10 SystemCPU%10 ConsumedEnergyRaw%17 Suspended%10 Reservation%20 WCKey%10";
+const ALSO_UNMEASURED: &str = "AdminComment%14 UserCPU%10 SystemCPU%10 ConsumedEnergyRaw%17 Suspended%10 Reservation%20 WCKey%10";
+const SSTAT_USAGE: &str = "sstat [OPTIONS] -j JOBS";
+const SSTAT_OPTIONS: Table = "
+    jobs,j= allsteps,a format,fields,o= noheader,n parsable,p parsable2,P noconvert helpformat,e help,usage,h version,V";
+const SSTAT_FORMAT: &str = "JobID,MaxRSS,MaxRSSNode,AveRSS,AveCPU,NTasks,MaxDiskRead,MaxDiskWrite";
+const USAGE_PREFIXES: [&str; 4] = ["Max", "Ave", "Min", "TotalCPU"];
 const UNITS: [&str; 5] = ["K", "M", "G", "T", "P"];
 const MAX_WIDTH: i32 = 4_096;
 
@@ -95,6 +99,29 @@ impl Line<'_> {
         }
     }
 
+    /// Slurm has usage only in the lines of steps.
+    fn measured(&self, text: impl FnOnce(&TaskAttempt) -> Option<String>) -> String {
+        self.row.attempt.as_deref().filter(|_| self.is_batch).and_then(text).unwrap_or_default()
+    }
+
+    fn peak_memory(&self) -> String {
+        self.measured(|it| {
+            it.peak_memory_mib.map(|mib| self.memory(mib, format!("{:.0}K", mib * 1_024.0)))
+        })
+    }
+
+    fn cpu_time(&self) -> String {
+        let seconds = self.row.attempt.as_ref().and_then(|attempt| attempt.cpu_seconds);
+        seconds.map(|seconds| time::long(seconds.round() as u64)).unwrap_or_default()
+    }
+
+    fn disk(&self, bytes: fn(&TimeUse) -> Option<u64>) -> String {
+        self.measured(|it| {
+            let mib = bytes(it.time_use.as_deref()?)? as f64 / f64::from(1 << 20);
+            Some(self.memory(mib, format!("{mib:.2}M")))
+        })
+    }
+
     fn resources(&self) -> String {
         let gpus = match self.size().gpus {
             0 => String::new(),
@@ -107,7 +134,7 @@ impl Line<'_> {
 /// Its name, its width (negative: left-aligned), and its value.
 type Field = (&'static str, i32, fn(&Line<'_>) -> String);
 
-static FIELDS: [Field; 34] = [
+static FIELDS: [Field; 42] = [
     ("JobID", -12, |it| it.row.id_text() + it.step()),
     ("JobIDRaw", -12, |it| it.row.raw_id().to_string() + it.step()),
     (
@@ -150,19 +177,18 @@ static FIELDS: [Field; 34] = [
     ("ElapsedRaw", 10, |it| it.row.elapsed_s().to_string()),
     ("CPUTime", 10, |it| time::long(it.row.elapsed_s() * it.cpus())),
     ("CPUTimeRAW", 10, |it| (it.row.elapsed_s() * it.cpus()).to_string()),
-    ("TotalCPU", 10, |it| {
-        let seconds = it.row.attempt.as_ref().and_then(|attempt| attempt.cpu_seconds);
-        seconds.map(|seconds| time::long(seconds.round() as u64)).unwrap_or_default()
+    ("TotalCPU", 10, |it| it.cpu_time()),
+    ("AveCPU", 10, |it| it.measured(|_| Some(it.cpu_time()))),
+    ("MinCPU", 10, |it| it.measured(|_| Some(it.cpu_time()))),
+    ("MaxRSS", 10, |it| it.peak_memory()),
+    ("AveRSS", 10, |it| it.peak_memory()),
+    ("MaxRSSNode", 10, |it| {
+        it.measured(|attempt| attempt.peak_memory_mib.map(|_| attempt.hostname.clone()))
     }),
-    ("MaxRSS", 10, |it| {
-        let mib = it
-            .row
-            .attempt
-            .as_ref()
-            .and_then(|attempt| attempt.peak_memory_mib)
-            .filter(|_| it.is_batch);
-        mib.map(|mib| it.memory(mib, format!("{:.0}K", mib * 1_024.0))).unwrap_or_default()
-    }),
+    ("MaxDiskRead", 12, |it| it.disk(|it| it.read_bytes)),
+    ("AveDiskRead", 14, |it| it.disk(|it| it.read_bytes)),
+    ("MaxDiskWrite", 12, |it| it.disk(|it| it.write_bytes)),
+    ("AveDiskWrite", 14, |it| it.disk(|it| it.write_bytes)),
     ("NTasks", 8, |it| if it.is_batch { "1" } else { "" }.into()),
     ("Priority", 10, |it| it.of_job(&it.row.job.record.priority.to_string())),
     ("WorkDir", 20, |it| it.of_job(&it.row.job.directory())),
@@ -204,10 +230,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
     common::no_operands(&options)?;
     if options.has("helpformat") {
-        return print(&String::from_iter(
-            all_fields().iter().map(|field| format!("{}\n", field.0)),
-        ))
-        .map(|()| 0);
+        return list_fields();
     }
     let default = if options.has("brief") {
         Some("JobID,State,ExitCode".into())
@@ -227,16 +250,8 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         names = default.as_deref().unwrap_or(DEFAULT_FORMAT).split(',').collect();
     }
     let columns = names.into_iter().map(column).collect::<Result<Vec<_>, _>>()?;
-    let rows = rows(&options, cluster, columns.iter().any(|column| column.0 == "WorkDir")).await?;
-    let mut out = String::new();
-    if !options.has("noheader") {
-        line(&mut out, &options, &columns, |column| column.0.to_owned());
-        if delimiter(&options).is_none() {
-            line(&mut out, &options, &columns, |column| {
-                "-".repeat(column.1.unsigned_abs() as usize)
-            });
-        }
-    }
+    let rows = rows(&options, cluster, &columns).await?;
+    let mut out = heading(&options, &columns);
     // Steps are not recorded, so only `.batch` selects one.
     let steps: Vec<_> =
         options.list("jobs").iter().map(|id| id.split_once('.').map(|(_, step)| step)).collect();
@@ -252,7 +267,52 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     print(&out).map(|()| 0)
 }
 
-async fn rows(options: &Options, cluster: &Cluster, needs_specs: bool) -> Result<Vec<Row>, Error> {
+pub(crate) async fn run_sstat(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
+    let options = common::parse(SSTAT_USAGE, &[SSTAT_OPTIONS], arguments, Operands::Anywhere)?;
+    if options.has("helpformat") {
+        return list_fields();
+    }
+    let operands: Vec<_> = options.operands.iter().map(|it| it.to_string_lossy()).collect();
+    let ids = options.list("jobs").into_iter().chain(operands.iter().flat_map(|it| it.split(',')));
+    let ids: Vec<_> = ids.filter_map(|id| id.split('.').next()).collect();
+    if ids.is_empty() {
+        return Err(Error::Usage("name the jobs with --jobs, separated by commas".into()));
+    }
+    let names = Some(options.list("format")).filter(|names| !names.is_empty());
+    let names = names.unwrap_or_else(|| SSTAT_FORMAT.split(',').collect());
+    let columns = names.into_iter().map(column).collect::<Result<Vec<_>, _>>()?;
+    let mut out = heading(&options, &columns);
+    let mut rows = job::named(cluster, ids.iter().copied()).await?;
+    rows.retain(|row| !row.state.is_final() && row.attempt.is_some());
+    if rows.is_empty() {
+        note(&format!("sstat: error: no steps running for job {}", ids.join(",")));
+    }
+    for row in &rows {
+        line(&mut out, &options, &columns, |column| {
+            column.2(&Line { row, is_batch: true, unit: None })
+        });
+    }
+    print(&out).map(|()| 0)
+}
+
+fn list_fields() -> Result<u8, Error> {
+    print(&String::from_iter(all_fields().iter().map(|field| format!("{}\n", field.0)))).map(|()| 0)
+}
+
+fn heading(options: &Options, columns: &[Field]) -> String {
+    let mut out = String::new();
+    if !options.has("noheader") {
+        line(&mut out, options, columns, |column| column.0.to_owned());
+        if delimiter(options).is_none() {
+            line(&mut out, options, columns, |column| "-".repeat(column.1.unsigned_abs() as usize));
+        }
+    }
+    out
+}
+
+async fn rows(options: &Options, cluster: &Cluster, columns: &[Field]) -> Result<Vec<Row>, Error> {
+    let needs_specs = columns.iter().any(|column| column.0 == "WorkDir");
+    let is_usage = |column: &Field| USAGE_PREFIXES.iter().any(|it| column.0.starts_with(it));
     let ids = options.list("jobs").into_iter().filter_map(|id| id.split('.').next());
     let mut filter = Filter {
         ids: cluster.resolve(JobId::parse_all(ids)?).await?,
@@ -261,6 +321,7 @@ async fn rows(options: &Options, cluster: &Cluster, needs_specs: bool) -> Result
         partitions: options.list("partition"),
         states: State::parse_all(&options.list("state"))?,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+        needs_usage: columns.iter().any(is_usage),
     };
     if filter.users.is_empty()
         && filter.ids.is_empty()

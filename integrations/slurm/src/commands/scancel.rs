@@ -48,6 +48,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         partitions: options.list("partition"),
         states: State::parse_all(&options.list("state"))?,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+        needs_usage: false,
     };
     if let Some(name) = filter.partitions.iter().find(|name| !["lent", "guaranteed"].contains(name))
     {

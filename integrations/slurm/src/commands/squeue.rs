@@ -111,6 +111,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         partitions: options.list("partition"),
         states: State::parse_all(&options.list("states"))?,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
+        needs_usage: false,
     };
     if options.has("steps") {
         return steps::run(&options, filter, cluster).await;
