@@ -6,19 +6,21 @@ import { useAnswer } from "./answer";
 import { Attempts } from "./attempts";
 import { Events } from "./events";
 import { ago, plural } from "./format";
-import { type Attempt, type Job, type JobTask, hasOutput, isFinished, message, nextStart, outcome, stateOf, word } from "./job_api";
+import { type Attempt, type Job, type JobTask, type Statistics, hasOutput, isFinished, message, nextStart, outcome, stateOf, word } from "./job_api";
 import { type Grid, type Instance, JobTasks, TaskGrid } from "./job_tasks";
 import { paramsOf } from "./list";
 import { Output } from "./output";
 import { Command, Fault, Name, Tag } from "./parts";
 import { Position } from "./queue";
 import { toAttempt, toJob, toTask } from "./route";
+import { AttemptTimes, JobTimes } from "./time_use";
 
 interface Details {
   job: Job;
   task: JobTask | null;
   last_failure: Attempt | null;
   grid: Grid | null;
+  statistics: Statistics | null;
   instances: Instance[];
   undone: string;
   may_change: boolean;
@@ -111,6 +113,7 @@ export function JobView({ number, query, step }: { number: string; query: URLSea
       {data.undone && <Fault>The last change was undone: {data.undone}</Fault>}
       {failure && (job.is_failing || word(job.state) === "failed") && <Failure attempt={failure} />}
       {grid && <TaskGrid job={job} grid={grid} />}
+      {data.statistics && <JobTimes statistics={data.statistics} />}
       {task && word(job.kind) !== "compose" ? (
         <>
           <p class="note">
@@ -118,6 +121,7 @@ export function JobView({ number, query, step }: { number: string; query: URLSea
               {word(task.state) === "waiting" ? "Why it waits" : "Its output, files and use of resources"}
             </a>
           </p>
+          <AttemptTimes attempt={task.attempts.at(-1)} />
           <Attempts title={word(job.kind) === "cron" ? "Runs" : "Attempts"} attempts={task.attempts} />
         </>
       ) : (

@@ -18,6 +18,33 @@ export interface Attempt {
   signal?: number;
   cpu_seconds?: number;
   peak_memory_mib?: number;
+  time_use?: TimeUse;
+}
+
+/** A part that is absent was not measured. */
+export interface TimeUse {
+  queued_ms?: number;
+  fetching_ms?: number;
+  computing_ms: number;
+  cpu_wait_ms?: number;
+  disk_wait_ms?: number;
+  throttled_ms?: number;
+  frozen_ms?: number;
+  asleep_ms?: number;
+  read_bytes?: number;
+  write_bytes?: number;
+  absence: string;
+  diagnosis?: { summary: string; advice: string };
+}
+
+export interface Statistics {
+  count: number;
+  median_run_ms: number;
+  max_run_ms: number;
+  median_peak_memory_mib?: number;
+  max_peak_memory_mib?: number;
+  time_use: TimeUse;
+  slowest: Attempt[];
 }
 
 export interface Counts {

@@ -12,6 +12,7 @@ import { type Job, type JobTask, hasOutput, inputOf, message, outcome, word } fr
 import { Output } from "./output";
 import { Amount, Command, Fault, Gauge, Name, Tag } from "./parts";
 import { toJob, toNode, toTask } from "./route";
+import { AttemptTimes } from "./time_use";
 import type { Metric, Series, TaskDetails, TaskRow } from "./types";
 
 /** Without `row`, only its job knows it. */
@@ -162,7 +163,7 @@ function Why({ why }: { why: NonNullable<TaskDetails["why"]> }): JSX.Element {
   );
 }
 
-const waited = (ms: number): string => (ms < 0.05 ? "No." : `For up to ${wait(ms)}.`);
+const waited = (ms: number): string => (ms < 0.05 ? "No." : `For up to ${wait(ms)} at a time.`);
 
 function Waits({ task, beside }: { task: TaskRow; beside: TaskRow[] }): JSX.Element {
   const lines = beside.map((lent) => (
@@ -246,6 +247,7 @@ export function TaskView({ framework, id, start, step }: { framework: string; id
       )}
       {!record && row && data.outcome && <Outcome outcome={data.outcome} />}
       {row && data.why && <Now details={data} />}
+      <AttemptTimes attempt={attempt} />
       {usage && <Usage usage={usage} asked={row?.asked} />}
       {hasStarted && <Output {...source} />}
       {row && isRunning && <Now details={data} />}
