@@ -23,6 +23,8 @@ mod results;
 mod serial;
 mod several_nodes;
 mod sharing;
+mod sizes;
+mod slow_jobs;
 mod store;
 mod strict;
 mod sweeps;

@@ -25,6 +25,11 @@ pub(super) fn run_sharing() -> Result<()> {
     ignored_tests::run("lent_servers", "department_", 1, &[])
 }
 
+/// `cargo xtask test mixed-sizes`: `tests/tests/product/lent_servers/sizes.rs`.
+pub(super) fn run_sizes() -> Result<()> {
+    ignored_tests::run("lent_servers", "mixed_tasks_", 1, &[])
+}
+
 /// `cargo xtask test three-users`: `tests/tests/product/three_users.rs`.
 pub(super) fn run_three_users() -> Result<()> {
     let variables = [

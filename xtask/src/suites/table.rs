@@ -112,6 +112,8 @@ pub(crate) const SUITES: &[Suite] = &[
         lent::run, &[GO, MAVEN, NPM]),
     suite("sharing", "has five users share twelve lent nodes, and prints how long they wait",
         lent::run_sharing, &[]),
+    suite("mixed-sizes", "runs 200 tasks with exact sizes and without any, and prints both times",
+        lent::run_sizes, &[]),
     suite("three-users", "runs Spark, Hadoop and PyTorch at once beside nginx, and prints its latency",
         lent::run_three_users, &[APT, CONDA, MAVEN]),
     suite("drill", "kills allocator and agent 25 times each under short tasks",
