@@ -46,7 +46,7 @@ pub(crate) struct Arguments {
     /// Run only this benchmark: allocation, loopback, polling, encryption, slow-clients, page,
     /// lending-off, mesos, restart, failover, agent-restart, criterion, switch or agent;
     /// with `allocate`: cycles, forever, placements, mixed, sharing, quota, sorter, memory or why;
-    /// with `jobs`: throughput, arrays, growth, queries, foreground, waiting, inputs, webhook or web-ui;
+    /// with `jobs`: throughput, arrays, idle-requests, growth, queries, foreground, waiting, inputs, webhook or web-ui;
     /// with `python`: start, pull, guarded-pull or map; with `slurm`: throughput or squeue
     #[arg(long, value_name = "NAME")]
     only: Option<String>,

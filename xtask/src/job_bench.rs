@@ -1,6 +1,7 @@
 //! `cargo xtask bench jobs`: what large arrays cost, beside HyperQueue. docs/performance.md describes the method.
 
 mod hyperqueue;
+mod idle_requests;
 mod inputs;
 mod monitoring;
 mod node;
@@ -14,8 +15,17 @@ use node::Node;
 use serde::Serialize;
 use std::path::Path;
 
-const PARTS: [&str; 8] =
-    ["throughput", "growth", "queries", "foreground", "waiting", "inputs", "webhook", "web-ui"];
+const PARTS: [&str; 9] = [
+    "throughput",
+    "idle-requests",
+    "growth",
+    "queries",
+    "foreground",
+    "waiting",
+    "inputs",
+    "webhook",
+    "web-ui",
+];
 /// `throughput` without HyperQueue, to compare two builds. It runs only on request.
 const ARRAYS: &str = "arrays";
 const QUERIES: [&[&str]; 3] = [&["job", "list", "--all"], &["inspect", "big"], &["wait", "big"]];
@@ -55,6 +65,7 @@ pub(crate) fn run(
         eprintln!("measuring {part}");
         rows.extend(match part {
             "throughput" => throughput(tasks, rounds)?,
+            "idle-requests" => idle_requests::measure(rounds)?,
             ARRAYS => arrays(tasks)?,
             "growth" => growth(tasks, rounds)?,
             "queries" => queries(tasks * 10)?,
@@ -103,7 +114,7 @@ fn throughput(tasks: u32, rounds: usize) -> Result<Vec<Row>> {
     for cpus in ["1", "0.1"] {
         let (mut theirs, mut guaranteed, mut lent) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..rounds {
-            theirs.push(hyperqueue::seconds_for_array(tasks, cpus)?);
+            theirs.push(hyperqueue::seconds_for_array((tasks, cpus), &["true"])?);
             guaranteed.push(guaranteed_seconds(tasks, cpus)?);
             lent.push(lent_seconds(tasks, cpus)?);
         }

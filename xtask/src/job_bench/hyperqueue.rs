@@ -15,7 +15,7 @@ until hq server info >&2; do sleep 0.1; done
 hq worker start >&2 &
 hq worker wait 1 >&2
 began=$(date +%s%N)
-hq submit --array "1-$0" --cpus "$1" --wait true >&2
+hq submit --array "1-$0" --wait "$@" >&2
 echo $(($(date +%s%N) - began))
 "#;
 
@@ -25,11 +25,14 @@ pub(super) fn version() -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-pub(super) fn seconds_for_array(tasks: u32, cpus: &str) -> Result<f64> {
+/// `rest`: further flags, and the command.
+pub(super) fn seconds_for_array((tasks, cpus): (u32, &str), rest: &[&str]) -> Result<f64> {
     let dir = Workspace::new();
     let mut command = Command::new("timeout");
     command.args(["--signal=KILL", "600", "unshare"]).args(NAMESPACES);
-    command.args(["--mount-proc", "sh", "-ec", ARRAY, &tasks.to_string(), cpus]);
+    command
+        .args(["--mount-proc", "sh", "-ec", ARRAY, &tasks.to_string(), "--cpus", cpus])
+        .args(rest);
     let output = command.current_dir(dir.path()).output()?;
     ensure!(output.status.success(), "HyperQueue: {}", String::from_utf8_lossy(&output.stderr));
     let files = fs::read_dir(dir.path().join("job-1")).context("HyperQueue's outputs")?.count();
