@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use clap::{Args, Subcommand};
-use headroom_sim::{forecast, long_jobs, packing, schedule};
+use headroom_sim::{forecast, long_jobs, packing, schedule, sizes};
 
 use crate::failure::Failure;
 use crate::output::Output;
@@ -25,6 +25,8 @@ enum Simulation {
     Pack(Box<packing::Arguments>),
     #[command(after_help = LONG_JOBS_HELP)]
     LongJobs(Box<long_jobs::Arguments>),
+    #[command(after_help = SIZES_HELP)]
+    Sizes(Box<sizes::Arguments>),
 }
 
 const FORECAST_HELP: &str = "\
@@ -50,6 +52,11 @@ Examples:
   headroom simulate long-jobs --trace rnd-2013-08-cpumem.csv.xz --format bitbrains
   headroom simulate long-jobs --trace mine.csv --format csv --node-cpus 32 --demand 50 --checkpoint 30m";
 
+const SIZES_HELP: &str = "\
+Examples:
+  headroom simulate sizes --trace surf_week-tasks.csv.xz --format surf --nodes 125
+  headroom simulate sizes --trace GCD_VMs.tar.gz --format gcd --nodes 80 --sizing request,use,no-memory";
+
 pub(crate) fn simulate(args: &SimulateArgs, output: Output) -> Result<(), Failure> {
     let (mut text, json, progress) = (Vec::new(), output.json, io::stderr().is_terminal());
     let out = &mut text;
@@ -64,6 +71,7 @@ pub(crate) fn simulate(args: &SimulateArgs, output: Output) -> Result<(), Failur
             packing::run(arguments, &mut packing::RunContext { out, json })?
         }
         Simulation::LongJobs(arguments) => long_jobs::run(arguments, out, json)?,
+        Simulation::Sizes(arguments) => sizes::run(arguments, out, json)?,
     }
     output.line(String::from_utf8_lossy(&text).trim_end())
 }

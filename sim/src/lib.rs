@@ -11,4 +11,5 @@ pub mod long_jobs;
 pub mod packing;
 pub mod schedule;
 pub mod seed;
+pub mod sizes;
 pub mod trace;

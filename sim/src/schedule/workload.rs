@@ -70,6 +70,12 @@ impl Profile {
         &self.periods
     }
 
+    /// The usage at a moment of the job's own time. After the end, it is the last one.
+    pub(crate) fn at(&self, own_ms: u64) -> u64 {
+        let at = self.periods.partition_point(|(end, _)| *end <= own_ms);
+        self.periods.get(at).or(self.periods.last()).map_or(0, |(_, used)| *used)
+    }
+
     /// Total usage, in thousandths times milliseconds.
     #[must_use]
     pub fn work(&self) -> u128 {

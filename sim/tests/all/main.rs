@@ -8,4 +8,5 @@ mod long_jobs;
 mod packing;
 mod published;
 mod schedule;
+mod sizes;
 mod swf;
