@@ -271,6 +271,7 @@ documents! {
     sharing: "docs/guides/roles-and-quotas.md",
     sharing_a_cluster: "docs/guides/sharing-a-cluster.md",
     simulate: "docs/guides/simulating-schedules.md",
+    troubleshooting: "docs/guides/troubleshooting.md",
     watching: "docs/guides/monitoring.md",
 }
 
