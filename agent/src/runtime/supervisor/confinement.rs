@@ -22,7 +22,7 @@ use std::{
 
 /// More capabilities than any kernel has; it refuses the first number that it does not know.
 const MAX_CAPABILITIES: c_long = 64;
-/// Flags of clone(2) that make namespaces.
+/// Flags of clone(2) that make namespaces. All are in the lower word.
 const NAMESPACES: u64 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWCGROUP
     | libc::CLONE_NEWUTS
@@ -200,7 +200,7 @@ fn empty_capabilities() -> Result<(), Errno> {
 
 /// The calls that fail for some arguments.
 fn rules() -> Result<BTreeMap<c_long, Vec<SeccompRule>>, BackendError> {
-    let first_is = |op, value| SeccompCondition::new(0, SeccompCmpArgLen::Qword, op, value);
+    let first_is = |op, value| SeccompCondition::new(0, SeccompCmpArgLen::Dword, op, value);
     let namespaces = (0..u64::BITS).map(|bit| 1 << bit).filter(|flag| NAMESPACES & flag != 0);
     let makes_namespace =
         |flag| SeccompRule::new(vec![first_is(SeccompCmpOp::MaskedEq(flag), flag)?]);
@@ -238,28 +238,34 @@ fn huge_page_rules() -> Result<Vec<(c_long, Vec<SeccompRule>)>, BackendError> {
 /// Forbidden calls fail with EPERM, as without the privilege. The flags of clone3(2) cannot be examined, and ENOSYS
 /// makes libraries use clone(2) instead.
 fn by_number() -> BpfProgram {
-    let forbidden = FORBIDDEN.iter().map(|call| (*call as u32, Errno::EPERM));
-    let mut calls: Vec<_> = forbidden.chain([(libc::SYS_clone3 as u32, Errno::ENOSYS)]).collect();
-    calls.sort_unstable_by_key(|(number, _)| *number);
+    let mut calls: Vec<_> = FORBIDDEN.iter().map(|call| *call as u32).collect();
+    calls.sort_unstable();
+    let error = |errno: Errno| answer(libc::SECCOMP_RET_ERRNO | errno as u32);
     let start = [
         // The call's number is the first word.
         step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, [0, 0], 0),
-        step(IS_AT_LEAST, [0, 1], X32),
-        answer(libc::SECCOMP_RET_ERRNO | Errno::ENOSYS as u32),
+        step(IS_AT_LEAST, [1, 0], X32),
+        step(IS_EQUAL, [0, 1], libc::SYS_clone3 as u32),
+        error(Errno::ENOSYS),
     ];
-    [&start[..], &search(&calls)].concat()
+    let answers = [answer(libc::SECCOMP_RET_ALLOW), error(Errno::EPERM)];
+    [&start[..], &search(&calls, 0), &answers].concat()
 }
 
-/// A binary search. The kernel runs a new filter for each of its calls, with interrupts disabled, and took 0.6 ms for
-/// the list that seccompiler makes.
-fn search(calls: &[(u32, Errno)]) -> BpfProgram {
-    if let [(number, errno)] = *calls {
-        let refusal = answer(libc::SECCOMP_RET_ERRNO | errno as u32);
-        return vec![step(IS_EQUAL, [0, 1], number), refusal, answer(libc::SECCOMP_RET_ALLOW)];
+/// A binary search that skips `after` instructions, and one more if it has found the call. For each task, the kernel
+/// compiles the filter and runs it for all calls that it has. So it has to be both short and quick.
+fn search(calls: &[u32], after: u8) -> BpfProgram {
+    const MAX_IN_A_ROW: usize = 6;
+    if calls.len() <= MAX_IN_A_ROW {
+        let compare = |(number, left): (&u32, u8)| {
+            step(IS_EQUAL, [left + after + 1, if left == 0 { after } else { 0 }], *number)
+        };
+        return calls.iter().zip((0..calls.len() as u8).rev()).map(compare).collect();
     }
     let (lower, upper) = calls.split_at(calls.len() / 2);
-    let lower = search(lower);
-    [vec![step(IS_AT_LEAST, [lower.len() as u8, 0], upper[0].0)], lower, search(upper)].concat()
+    let of_upper = search(upper, after);
+    let of_lower = search(lower, after + of_upper.len() as u8);
+    [vec![step(IS_AT_LEAST, [of_lower.len() as u8, 0], upper[0])], of_lower, of_upper].concat()
 }
 
 /// A jump skips `jt` instructions if its condition holds, and otherwise `jf`.
