@@ -1,6 +1,7 @@
 //! Counts the page cache that is in use. The kernel calls all of it available.
 
 use super::Meter;
+use crate::sys::memory::cpu_list_bytes;
 use crate::{cgroup::Class, config::Config, measure::node, sys::parse::MemInfo};
 use headroom_agent_core::usage::milli_mib;
 use headroom_allocator_core::{command::Usage, time::Time};
@@ -24,7 +25,9 @@ impl Meter {
         if let Some(memory) = memory.filter(|_| !self.has_lent_tasks()) {
             self.guard.cache.check(now, &memory, false);
         }
-        let used = memory.map(|memory| memory.total_bytes.saturating_sub(memory.available_bytes));
+        // What tasks have freed stays in the CPUs' lists for minutes, and the kernel does not count it as available.
+        let used =
+            memory.map(|it| it.total_bytes.saturating_sub(it.available_bytes + cpu_list_bytes()));
         let used = used.map(|used| milli_mib(used.saturating_add(self.used_cache_bytes())));
         self.system.memory_milli_mib = used.map(|all| all.saturating_sub(of_tasks));
     }
