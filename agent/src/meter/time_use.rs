@@ -2,7 +2,7 @@
 
 use super::{Meter, Workload, metered::TaskMeter, now};
 use crate::{
-    cgroup::{Class, FreezeReason, take_frozen_times},
+    cgroup::{Class, Controller, FreezeReason, take_frozen_times},
     measure::files::FileSample,
     sys::memory::page_bytes,
 };
@@ -23,13 +23,16 @@ pub(super) fn counters(
     files: &FileSample,
     blocked_ns: Option<u64>,
 ) -> Counters {
+    // On cgroup v1, the kernel's threads submit a task's writeback and its throttled requests in no task's name.
+    let has_all_bytes =
+        task.cgroup.as_ref().and_then(|it| it.dir(Controller::Io)).is_some_and(|dir| dir.v2);
     Counters {
         cpu_ns: sample.cpu_ns,
         cpu_wait_ns: sample.wait_ns,
         disk_wait_ns: blocked_ns.or_else(|| task.cgroup.as_ref()?.disk_wait_ns().ok()),
         throttled_ns: sample.throttled_ns,
-        read_bytes: sample.read_bytes,
-        write_bytes: sample.write_bytes,
+        read_bytes: sample.read_bytes.filter(|_| has_all_bytes),
+        write_bytes: sample.write_bytes.filter(|_| has_all_bytes),
         refault_bytes: files.refaults.map(|pages| pages.saturating_mul(page_bytes())),
     }
 }

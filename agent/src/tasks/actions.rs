@@ -149,11 +149,8 @@ impl TaskManager {
         let found = self.outputs.timelines.borrow().iter().find(|(own, _)| *own == handle).copied();
         let (Some((_, mut timeline)), Ok(Some(exit))) = (found, &mut end.exit) else { return };
         let ran = Duration::from_millis(exit.finished_unix_ms.saturating_sub(exit.started_unix_ms));
-        let usage = &mut exit.usage;
-        timeline.finish(ran, usage.cpu_usage_ns);
-        usage.time_use = Some(timeline.totals().time_use);
-        usage.needed_peak_bytes =
-            timeline.peak_memory_bytes(usage.memory_peak_bytes, usage.cache_bytes);
+        timeline.finish(ran, exit.usage.cpu_usage_ns);
+        timeline.complete(&mut exit.usage);
     }
 
     /// Asks an executor to end by itself.

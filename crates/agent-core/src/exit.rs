@@ -48,11 +48,14 @@ pub struct FinalUsage {
     /// The page cache that it has left. 0 also if its peak is too small to matter.
     #[serde(default)]
     pub cache_bytes: u64,
+    /// `None`: Docker has run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub processes: Option<ProcessUsage>,
     /// The agent adds this and the next field for a task that it has observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_use: Option<TimeUse>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub needed_peak_bytes: Option<u64>,
+    pub sampled_peak_bytes: Option<u64>,
     /// Number of processes that the kernel killed for lack of memory.
     pub oom_kills: Option<u64>,
     /// Number of times that memory ran out at the container's own limit (cgroup v2).
@@ -80,11 +83,40 @@ impl FinalUsage {
         }
     }
 
-    /// Its peak without the page cache that the kernel could have dropped.
+    /// Its peak without the page cache that the kernel could have dropped. The kernel keeps no such number, so this is
+    /// the largest of three that are not above it.
     #[must_use]
     pub fn peak_without_cache_bytes(&self) -> Option<u64> {
-        self.needed_peak_bytes
-            .or(self.memory_peak_bytes.map(|it| it.saturating_sub(self.cache_bytes)))
+        let processes = self.processes.unwrap_or_default();
+        let most_cache_bytes =
+            self.cache_bytes.max(processes.read_bytes.saturating_add(processes.write_bytes));
+        let of_cgroup = self.memory_peak_bytes.map(|peak_bytes| {
+            peak_bytes.saturating_sub(most_cache_bytes).max(processes.max_rss_bytes.min(peak_bytes))
+        });
+        of_cgroup.max(self.sampled_peak_bytes)
+    }
+}
+
+/// What getrusage(2) says of the processes that were waited for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessUsage {
+    /// Of the largest one.
+    pub max_rss_bytes: u64,
+    pub read_bytes: u64,
+    /// Counted when a page gets dirty, so also if a kernel thread writes it.
+    pub write_bytes: u64,
+}
+
+impl ProcessUsage {
+    /// A maximum that has not risen says nothing about the later processes.
+    #[must_use]
+    pub const fn since(self, before: Self) -> Self {
+        let has_risen = self.max_rss_bytes > before.max_rss_bytes;
+        Self {
+            max_rss_bytes: if has_risen { self.max_rss_bytes } else { 0 },
+            read_bytes: self.read_bytes.saturating_sub(before.read_bytes),
+            write_bytes: self.write_bytes.saturating_sub(before.write_bytes),
+        }
     }
 }
 

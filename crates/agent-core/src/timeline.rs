@@ -3,6 +3,7 @@
 //! The kernel counts the time of each thread. Within a step that is fitted into the time that has passed, so that a
 //! parallel phase does not hide a later one in which the task sleeps.
 
+use crate::exit::FinalUsage;
 use headroom_allocator_core::time_use::{TaskTotals, TimeUse};
 use std::time::Duration;
 
@@ -178,11 +179,14 @@ impl Timeline {
         self.parts.add(others, (rest - computing) / others.sum());
     }
 
-    /// The cgroup's own peak misses no moment, but it includes the page cache.
-    #[must_use]
-    pub fn peak_memory_bytes(&self, of_cgroup: Option<u64>, last_cache_bytes: u64) -> Option<u64> {
-        let cache_bytes = self.peak_cache_bytes.max(last_cache_bytes);
-        of_cgroup.map(|bytes| bytes.saturating_sub(cache_bytes)).max(self.peak_memory_bytes)
+    /// Adds what it knows to the counters of the exit.
+    pub fn complete(&self, usage: &mut FinalUsage) {
+        let mut time_use = self.totals().time_use;
+        time_use.read_bytes = time_use.read_bytes.max(usage.processes.map(|it| it.read_bytes));
+        time_use.write_bytes = time_use.write_bytes.max(usage.processes.map(|it| it.write_bytes));
+        usage.time_use = Some(time_use);
+        usage.sampled_peak_bytes = self.peak_memory_bytes;
+        usage.cache_bytes = usage.cache_bytes.max(self.peak_cache_bytes);
     }
 
     #[must_use]
@@ -267,11 +271,23 @@ mod tests {
     }
 
     #[test]
-    fn page_cache_is_not_in_the_peak() {
-        let mut timeline = Timeline::default();
-        timeline.note_memory(2, 300);
-        assert_eq!(timeline.peak_memory_bytes(Some(301), 0), Some(2));
-        assert_eq!(timeline.peak_memory_bytes(Some(900), 400), Some(500));
+    fn page_cache_is_not_in_the_peak_and_hides_no_spike() {
+        let peak = |seen_cache_bytes, of_cgroup, [max_rss_bytes, write_bytes]: [u64; 2]| {
+            let processes = crate::exit::ProcessUsage { max_rss_bytes, write_bytes, read_bytes: 0 };
+            let mut usage = FinalUsage {
+                memory_peak_bytes: Some(of_cgroup),
+                processes: Some(processes),
+                ..FinalUsage::default()
+            };
+            let mut timeline = Timeline::default();
+            timeline.note_memory(2, seen_cache_bytes);
+            timeline.complete(&mut usage);
+            usage.peak_without_cache_bytes()
+        };
+        assert_eq!(peak(300, 301, [0, 0]), Some(2));
+        assert_eq!(peak(400, 900, [100, 400]), Some(500), "five processes between two samples");
+        assert_eq!(peak(800, 802, [500, 800]), Some(500), "a spike after the file was deleted");
+        assert_eq!(peak(0, 502, [2, 500]), Some(2), "a file between two samples");
     }
 
     proptest! {

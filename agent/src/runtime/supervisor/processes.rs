@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
@@ -23,7 +24,10 @@ use crate::cgroup::{
 use crate::runtime::containers::SupervisorSpec;
 use crate::runtime::outputs::Pace;
 use crate::sys::pidfd;
-use headroom_agent_core::{exit::FinalUsage, unavailable::Absence};
+use headroom_agent_core::{
+    exit::{FinalUsage, ProcessUsage},
+    unavailable::Absence,
+};
 use headroom_server::children;
 
 const MIN_PEAK_WITH_CACHE_BYTES: u64 = 16 << 20;
@@ -237,6 +241,17 @@ fn usage_of(group: &ContainerCgroup) -> FinalUsage {
         oom_kills,
         limit_ooms,
         ..usage
+    }
+}
+
+/// Of all children that this process has waited for, with those that they have waited for.
+pub(super) fn usage_of_children() -> ProcessUsage {
+    const BLOCK_BYTES: u64 = 512;
+    let Ok(usage) = getrusage(UsageWho::RUSAGE_CHILDREN) else { return ProcessUsage::default() };
+    ProcessUsage {
+        max_rss_bytes: usage.max_rss().unsigned_abs() << 10,
+        read_bytes: usage.block_reads().unsigned_abs() * BLOCK_BYTES,
+        write_bytes: usage.block_writes().unsigned_abs() * BLOCK_BYTES,
     }
 }
 

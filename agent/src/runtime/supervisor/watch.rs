@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headroom_agent_core::{
-    exit::{Exit, Outcome},
+    exit::{Exit, Outcome, ProcessUsage},
     failure::{FailureCause, StartFailure},
     termination::{EndCause, Ending},
 };
@@ -32,7 +32,7 @@ use super::isolation::Init;
 use super::pipes::Pipes;
 use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
-use super::processes::{LEFTOVER_TIMEOUT, Members, reap};
+use super::processes::{LEFTOVER_TIMEOUT, Members, reap, usage_of_children};
 use super::subcontainer::{Listener, Task};
 use super::{
     KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, requested_grace, signals, write_exit,
@@ -95,6 +95,8 @@ pub(super) struct Watch {
     /// The lock on its cache of packages.
     packages: Option<File>,
     started_unix_ms: u64,
+    /// Of the children before the task's program.
+    earlier_usage: ProcessUsage,
     /// Of a batch: it counts as starting until then.
     starting_until: Option<Instant>,
     /// Whether the main process has executed the task's program.
@@ -136,6 +138,7 @@ impl Watch {
             image: None,
             packages: None,
             started_unix_ms: unix_ms(),
+            earlier_usage: ProcessUsage::default(),
             starting_until: None,
             has_executed: false,
         }
@@ -295,6 +298,7 @@ impl Watch {
             return Ok(());
         }
         self.started_unix_ms = unix_ms();
+        self.earlier_usage = usage_of_children();
         // SAFETY: this process has a single thread.
         let failure = self.spawn(|plan, _| unsafe { start_task(plan) })?;
         self.start_pmi_helper();
@@ -544,7 +548,8 @@ impl Watch {
         if let Some(pipes) = self.pipes.take() {
             pipes.close();
         }
-        let usage = self.members.usage();
+        let mut usage = self.members.usage();
+        usage.processes = Some(usage_of_children().since(self.earlier_usage));
         let has_lost_process = self.launch.spec.fails_on_memory_kill && usage.oom_kills > Some(0);
         if has_lost_process && self.outcome == Some(Outcome::Exited(0)) {
             self.outcome = Some(Outcome::Signaled(libc::SIGKILL));
