@@ -22,6 +22,8 @@ pub use model::{
     record, report, request, reservation, roles, seat, shared_gpus, tasks, time_use, volume, wants,
 };
 pub use policy::{
-    acls, authorize, explain, queue,
+    acls, authorize, explain,
+    lent_memory::MEMORY_WINDOW,
+    queue,
     schedule::{MIN_WAIT, nodes::MAX_STOP_TIME},
 };

@@ -27,6 +27,8 @@ pub struct Times {
     pub time_use: TimeUse,
     pub cpu_seconds: f64,
     pub peak_memory_mib: Option<f64>,
+    /// A process of it was killed for that.
+    pub lacked_memory: bool,
     pub requested_cpus: f64,
     pub is_lent: bool,
     pub is_running: bool,
@@ -40,6 +42,7 @@ pub struct Times {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
+    OutOfMemory,
     Queue,
     Fetching,
     LostWork,
@@ -68,6 +71,7 @@ impl Cause {
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
+            Self::OutOfMemory => "out-of-memory",
             Self::Queue => "queue",
             Self::Fetching => "fetching",
             Self::LostWork => "lost-work",
@@ -104,6 +108,7 @@ impl Times {
             lost_ms: self.lost_ms.saturating_add(other.lost_ms),
             time_use: self.time_use.plus(other.time_use),
             cpu_seconds: self.cpu_seconds + other.cpu_seconds,
+            lacked_memory: self.lacked_memory && other.lacked_memory,
             is_running: self.is_running || other.is_running,
             others: self.others + other.others + 1,
             ..self
@@ -133,6 +138,7 @@ impl Times {
         let (cause, lost_ms) = self.main_cause()?;
         let share = format!("{:.0} % of its time", lost_ms as f64 * 100.0 / self.total_ms() as f64);
         let summary = match cause {
+            Cause::OutOfMemory => "has had a process killed for lack of memory".to_owned(),
             Cause::Queue => format!("has waited in the queue for {share}"),
             Cause::Fetching => format!("has waited for its image and input files for {share}"),
             Cause::LostWork => {
@@ -176,6 +182,9 @@ impl Times {
                 "use a smaller image and fewer input files; a node keeps both for the next task"
             }
             Cause::LostWork => "with --checkpoint it goes on where it was stopped",
+            Cause::BusyCpus if self.is_lent && self.is_in_array => {
+                "its tasks share the idle CPUs with all lent work; --max-running starts fewer at once"
+            }
             Cause::BusyCpus if self.is_lent => {
                 "lent tasks get only idle CPUs; use calmer nodes, or guaranteed resources"
             }
@@ -183,10 +192,10 @@ impl Times {
             Cause::TooManyThreads => "request more with --cpus, or start fewer threads",
             Cause::CpuLimit => "raise --limit-cpus, or leave it out",
             Cause::Disk => "read and write less, in larger blocks, or with fewer syncs",
-            Cause::Thrashing if self.is_lent => {
-                "raise --memory, or leave it out so that it can grow"
+            Cause::OutOfMemory | Cause::Thrashing if self.is_lent => {
+                "raise --memory if it has one; without it, it has got all that could be lent"
             }
-            Cause::Thrashing => "raise --memory",
+            Cause::OutOfMemory | Cause::Thrashing => "raise --memory",
             Cause::Guard => "read and write less, or use nodes whose owners leave their disks idle",
             Cause::Frozen => {
                 "its node was paused or short of memory, or its checkpoints are large; see `headroom events`"
@@ -218,6 +227,9 @@ impl Times {
     fn main_cause(&self) -> Option<(Cause, u64)> {
         let it = &self.time_use;
         let min_ms = MIN_LOST_MS * (self.others + 1);
+        if self.lacked_memory {
+            return Some((Cause::OutOfMemory, self.run_ms));
+        }
         let has_hung = it.idle_ms >= LONG_IDLE_MS
             || it.idle_ms >= MIN_IDLE_MS.max(self.run_ms / (self.others + 1) / 2);
         if has_hung && !self.is_service {
@@ -225,7 +237,9 @@ impl Times {
         }
         let least_bytes =
             MIN_REFAULT_BYTES.max(MIN_REFAULT_BYTES_PER_S.saturating_mul(self.run_ms / 1_000));
-        if it.refault_bytes >= Some(least_bytes) && self.run_ms >= min_ms {
+        // A task that the guard has frozen has lost its time there, whatever it has read again.
+        let was_frozen = it.frozen_ms > Some(self.run_ms / 2);
+        if it.refault_bytes >= Some(least_bytes) && self.run_ms >= min_ms && !was_frozen {
             return Some((Cause::Thrashing, self.run_ms));
         }
         let used_cpus = self.cpu_seconds * 1e3 / self.run_ms.max(1) as f64;
@@ -295,6 +309,7 @@ mod tests {
             times.diagnose().map(|it| it.cause.word())
         };
         assert_eq!((cause(|_| {}), healthy().absence()), (None, None));
+        assert_eq!(cause(|it| it.lacked_memory = true), Some("out-of-memory"));
         assert_eq!(cause(|it| it.queued_ms = Some(60_000)), Some("queue"));
         assert_eq!(cause(|it| it.fetching_ms = Some(60_000)), Some("fetching"));
         assert_eq!(cause(|it| it.lost_ms = 60_000), Some("lost-work"));

@@ -6,16 +6,18 @@
 use crate::{
     attempt::Attempt,
     context::Context,
+    diagnosis::Cause,
     exit::Exit,
     job::Job,
     sizing::{
-        Pace, Seen,
+        OUTGROWN, Pace, Seen,
         growth::{Growth, MAX_MEMORY_MOVES, Stopped},
         siblings::{LEAST_LENT_CPUS, Success},
     },
     spec::TaskSpec,
 };
 use headroom_allocator_core::{
+    MEMORY_WINDOW,
     command::{Command, TaskUsage, Usage},
     effect::OfferMade,
     request::{Nodes, Request},
@@ -30,9 +32,12 @@ const FIRST_STARTS: usize = 4;
 const START_TIME: Duration = Duration::from_secs(2);
 /// The CPU time of a shorter run says nothing about how many can share a CPU.
 const MIN_RUN_MS: u64 = 1_000;
+/// Backfill and operators count on a time limit, so it is not extended. A starved task starts again so often instead.
+const MAX_STARVED_TIMEOUTS: usize = 2;
 
 pub(crate) const MADE_ROOM: &str =
-    "it or other lent tasks have grown, and no more memory could be lent";
+    "it or other lent tasks have grown beyond what their node or a limit of their user leaves";
+const STARVED: &str = "it has reached its time limit while other work had the CPUs";
 
 fn units(milli: u64) -> f64 {
     milli as f64 / 1e3
@@ -50,12 +55,22 @@ fn packed<'a>(job: &'a Job, cx: &Context<'_>) -> Option<&'a TaskSpec> {
 /// What a task holds at its start.
 pub(crate) fn first_size(job: &Job, cx: &Context<'_>, position: usize) -> Amounts {
     let request = job.request(position);
+    // If the quiet hours are gone, it starts with less and fails at what there is.
+    let has_waited_in_vain = job.tasks.get(position).moves_for_memory > 0
+        && job.has_waited(cx.now.time, position) >= MEMORY_WINDOW;
+    if has_waited_in_vain {
+        let grown = request.minus(job.spec().task(position).request);
+        return request.minus(Amounts::of(0, grown.memory_milli_mib()));
+    }
     let Some(array) = packed(job, cx) else { return request };
     let siblings = &job.controller.siblings;
     // A task that may start only once is not squeezed in.
     let may_shrink = siblings.has_successes() && !array.no_requeue;
     let least = if may_shrink { Amounts::ZERO } else { request };
-    let cpus = siblings.cpus.map_or(request.cpus_milli(), milli).min(request.cpus_milli());
+    // Nor does one with a time limit share its CPUs on a guess.
+    let has_time_limit = job.borrower(cx).is_some_and(|it| it.terms.time_limit.is_some());
+    let cpus = siblings.cpus.filter(|_| !has_time_limit);
+    let cpus = cpus.map_or(request.cpus_milli(), milli).min(request.cpus_milli());
     let most_memory = if array.has_default_memory {
         array.limit_memory_mib.map_or(u64::MAX, milli)
     } else {
@@ -116,7 +131,7 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
         .controller
         .siblings
         .time_to_peak()
-        .map_or(idle_after, |it| idle_after.min(it + START_TIME));
+        .map_or(idle_after, |it| idle_after.min(it.max(START_TIME)));
     let spec = Arc::clone(job.spec());
     let mut peaks_mib = Vec::new();
     let mut launches = std::mem::take(&mut job.launches);
@@ -183,6 +198,9 @@ pub(crate) fn exited(
         return None;
     }
     attempt.request = job.request(position);
+    if attempt.reason == Reason::MaxCompletionTime {
+        excuse_timeout(job, job.spec().task(position), attempt);
+    }
     let seen_mib = growth.map(|growth| growth.peak_mib);
     let peak_mib = attempt.usage.peak_memory_mib.into_iter().chain(seen_mib).reduce(f64::max)?;
     if attempt.state == TaskState::Finished {
@@ -209,13 +227,14 @@ pub(crate) fn exited(
         sibling_peak: job.controller.siblings.peak_mib(),
         lendable: units(most.lendable),
         capacity: units(most.capacity).max(first_capacity_mib),
+        recently_lendable: units(most.recent),
     };
     let has_outgrown = stopped.is_growing && peak_mib > attempt.request.memory_mib();
     let moves = job.tasks.get(position).moves_for_memory + u8::from(has_outgrown || was_killed);
     if could_grow
         && (stopped.has_outgrown_all() && (has_outgrown || was_killed) || moves > MAX_MEMORY_MOVES)
     {
-        fail(attempt, &stopped);
+        fail(attempt, &stopped, most.is_limited);
         return Some(Exit::Refused);
     }
     // Without its siblings' sizes, a task within its request starts with that anyway.
@@ -240,18 +259,28 @@ fn anywhere(job: &Job, position: usize) -> Request {
     Request { nodes: Some(Arc::new(nodes)), ..Request::default() }
 }
 
-fn fail(attempt: &mut Attempt, stopped: &Stopped) {
-    let Stopped { peak, capacity, .. } = stopped;
+fn fail(attempt: &mut Attempt, stopped: &Stopped, is_limited: bool) {
+    let bound_mib = stopped.bound();
+    let cause = match (stopped.has_outgrown_all(), is_limited) {
+        (true, true) => format!("a limit of its user or role allows {bound_mib:.0} MiB"),
+        (true, false) => format!("no node lends it more than {bound_mib:.0} MiB"),
+        (false, _) => format!("has moved for memory {MAX_MEMORY_MOVES} times"),
+    };
     attempt.state = TaskState::Failed;
     attempt.reason = Reason::MemoryLimit;
-    attempt.message = match stopped.has_outgrown_all() {
-        true => format!(
-            "it has grown to {peak:.0} MiB, and no node lends it more than {capacity:.0} MiB"
-        ),
-        false => format!(
-            "it has grown to {peak:.0} MiB, and has moved for memory {MAX_MEMORY_MOVES} times"
-        ),
-    };
+    attempt.message = format!("{OUTGROWN} {:.0} MiB, and {cause}", stopped.peak);
+}
+
+/// Makes a preemption of a timeout that other work has caused.
+fn excuse_timeout(job: &Job, spec: &TaskSpec, attempt: &mut Attempt) {
+    let cause = job.times_of(attempt).and_then(|times| times.diagnose()).map(|it| it.cause);
+    let earlier = job.attempts.of_task(&attempt.task_id).filter(|it| it.message == STARVED);
+    if cause == Some(Cause::BusyCpus) && !spec.no_requeue && earlier.count() < MAX_STARVED_TIMEOUTS
+    {
+        attempt.state = TaskState::Killed;
+        attempt.reason = Reason::Preempted;
+        STARVED.clone_into(&mut attempt.message);
+    }
 }
 
 fn note_success(

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// A size grows to this multiple of the use.
 const MARGIN: f64 = 1.15;
+/// Lent tasks also have each other's margins to grow into.
+const LENT_MARGIN: f64 = 1.1;
 /// It grows when the use comes this close.
 const CLOSEST: f64 = 1.05;
 /// It shrinks in steps of at least this part, so that a node seldom gets orders.
@@ -15,6 +17,8 @@ pub const LEAST_CPUS: f64 = 0.01;
 pub const LEAST_MEMORY_MIB: f64 = 16.0;
 /// A run gets so much more memory than the last one had if that ended for it.
 pub const GROWTH: f64 = 2.0;
+/// The start of the message of a task without a size that could grow no further.
+pub const OUTGROWN: &str = "it has grown to";
 
 /// How fast sizes follow.
 #[derive(Clone, Copy, Debug)]
@@ -23,11 +27,15 @@ pub struct Pace {
     half_life: Duration,
     /// CPU use is averaged over this time: a task that starts is busy for a moment, and may use idle CPUs anyway.
     cpu_average: Duration,
+    margin: f64,
 }
 
 impl Pace {
-    pub const SERVICE: Self =
-        Self { half_life: Duration::from_secs(900), cpu_average: Duration::from_secs(60) };
+    pub const SERVICE: Self = Self {
+        half_life: Duration::from_secs(900),
+        cpu_average: Duration::from_secs(60),
+        margin: MARGIN,
+    };
 
     /// A lent task may be over in seconds, so it is judged by a part of its age. Up to `settled` it only grows.
     pub(crate) fn of_lent(age: Duration, settled: Duration) -> Self {
@@ -37,6 +45,7 @@ impl Pace {
         Self {
             half_life: if age < settled { Duration::MAX } else { half_life },
             cpu_average: half_life.min(Self::SERVICE.cpu_average),
+            margin: LENT_MARGIN,
         }
     }
 }
@@ -84,9 +93,10 @@ impl Size {
         let decayed =
             before * 0.5_f64.powf(now.saturating_sub(at).div_duration_f64(pace.half_life));
         // The forecast only stops the decay: it never exceeds what is held, so it would raise itself.
-        let floor = (seen.used.max(seen.peak.unwrap_or_default()) * MARGIN).max(least).min(before);
+        let peak = seen.used.max(seen.peak.unwrap_or_default());
+        let floor = (peak * pace.margin).max(least).min(before);
         let is_tight = seen.used * CLOSEST > seen.held;
-        let aim = decayed.max(floor).max(if is_tight { seen.used * MARGIN } else { 0.0 });
+        let aim = decayed.max(floor).max(if is_tight { seen.used * pace.margin } else { 0.0 });
         let aim = aim.min(seen.limit.unwrap_or(f64::MAX));
         self.aim = Some((aim, now));
         let size = in_thousandths(aim).min(seen.limit.unwrap_or(f64::MAX));

@@ -22,6 +22,7 @@ pub(super) fn run() -> Result<()> {
     let program = env::var_os(PROGRAM).map_or_else(unpack, |path| Ok(path.into()))?;
     let variables = [(PROGRAM, std::path::absolute(program)?), store::seaweedfs()?];
     ignored_tests::run("releases", "earlier_binary", 1, &variables)?;
+    ignored_tests::run("lent_servers", "earlier_agent_", 1, &variables)?;
     ignored_tests::run("lent_servers", "store::upgrade::", 1, &variables)
 }
 

@@ -235,6 +235,7 @@ impl Machine {
             agent,
             role,
             account,
+            peak_memory_milli_mib: 0,
             promised_memory_milli_mib: request.amounts.memory_milli_mib(),
             request,
             reserved: reserved.clone(),

@@ -159,6 +159,7 @@ impl Machine {
             role,
             account: self.account_for(role, &person),
             request: held.request.clone(),
+            peak_memory_milli_mib: 0,
             promised_memory_milli_mib: held.request.amounts.memory_milli_mib(),
             reserved: self.reserved_of(agent, held),
             revocable: held.revocable,

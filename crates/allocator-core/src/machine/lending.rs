@@ -76,6 +76,7 @@ impl Machine {
             return;
         }
         self.state.agents.update_at(slot, |agent| {
+            agent.most_lendable_memory.note(now, lendable.max(agent.lendable).memory_milli_mib());
             agent.lendable = lendable;
             agent.would_lend = would_lend;
             agent.forecast = forecast;

@@ -255,6 +255,14 @@ impl Machine {
             peaks = peaks.minus(before).plus(task.guaranteed_peaks());
         }
         report.task_totals.sort_unstable_by_key(|(handle, _)| *handle);
+        for (handle, totals) in &mut report.task_totals {
+            let Some(task) = tasks.get_mut(handle).filter(|task| task.agent == id) else {
+                continue;
+            };
+            let Some(peak_mib) = &mut totals.peak_memory_mib else { continue };
+            task.peak_memory_milli_mib = task.peak_memory_milli_mib.max((*peak_mib * 1e3) as u64);
+            *peak_mib = task.peak_memory_milli_mib as f64 / 1e3;
+        }
         let has_more_disk = |before: &AgentReport| {
             report.free_disk_mib > before.free_disk_mib || report.free_inodes > before.free_inodes
         };

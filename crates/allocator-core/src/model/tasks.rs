@@ -46,6 +46,8 @@ pub struct Task {
     pub request: Resources,
     /// Of a lent task: the memory for which it wins over later tasks, in thousandths of a MiB.
     pub(crate) promised_memory_milli_mib: u64,
+    /// The largest that was reported. An agent forgets it when it restarts.
+    pub(crate) peak_memory_milli_mib: u64,
     /// The reserved part of that.
     pub reserved: Parts,
     /// Whether that is lent.

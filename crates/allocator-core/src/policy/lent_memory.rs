@@ -4,7 +4,10 @@
 //! a later one, which is why all of them finish in the end.
 
 use crate::{
-    amounts::ids::{FrameworkId, TaskHandle},
+    amounts::{
+        ids::{FrameworkId, TaskHandle},
+        time::Time,
+    },
     model::{
         agents::Agent,
         request::Request,
@@ -13,6 +16,7 @@ use crate::{
     },
     policy::overcommit::ceiling,
 };
+use std::time::Duration;
 
 /// A lent task's memory, in thousandths of a MiB.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +64,34 @@ pub struct LentMemory {
     pub capacity: u64,
     /// If it had no owners.
     pub ceiling: u64,
+    /// The most that was lendable in the last [`MEMORY_WINDOW`], or in the one before.
+    pub recent: u64,
+    /// A limit of the user or role is below what a node has for it.
+    pub is_limited: bool,
+}
+
+/// Owners have their busy and their quiet hours within this time.
+pub const MEMORY_WINDOW: Duration = Duration::from_secs(24 * 3_600);
+
+/// The largest amounts of the present window and of the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RecentMaximum {
+    since: Time,
+    before: u64,
+    present: u64,
+}
+
+impl RecentMaximum {
+    pub(crate) fn note(&mut self, now: Time, amount: u64) {
+        if now.since(self.since) >= MEMORY_WINDOW {
+            *self = Self { since: now, before: self.present, present: 0 };
+        }
+        self.present = self.present.max(amount);
+    }
+
+    fn get(self) -> u64 {
+        self.before.max(self.present)
+    }
 }
 
 impl State {
@@ -89,7 +121,8 @@ impl State {
         let ceiling = ceiling(agent.total.amounts, &self.settings).memory_milli_mib();
         let lendable = agent.lendable.memory_milli_mib();
         let capacity = ceiling.saturating_sub(used.saturating_sub(of_lent.sum())).max(lendable);
-        LentMemory { lendable, capacity, ceiling }
+        let recent = agent.most_lendable_memory.get();
+        LentMemory { lendable, capacity, ceiling, recent, is_limited: false }
     }
 
     /// The most of each that one of the nodes for this request has, within the limits of its framework's user.
@@ -105,6 +138,8 @@ impl State {
                 most.lendable = most.lendable.max(one.lendable.min(limit));
                 most.capacity = most.capacity.max(one.capacity.min(limit));
                 most.ceiling = most.ceiling.max(one.ceiling.min(limit));
+                most.recent = most.recent.max(one.recent.min(limit));
+                most.is_limited |= limit < one.capacity;
             }
         }
         most
@@ -144,6 +179,16 @@ mod tests {
         let mut both = claims(&[[6, 6, 0], [1, 6, 0]]);
         both[1].runs_once = true;
         assert_eq!(leave(both, 10), [0]);
+    }
+
+    #[test]
+    fn a_maximum_is_forgotten_after_two_windows() {
+        let mut most = RecentMaximum::default();
+        let seen = [(0, 9), (1, 2), (2, 3), (4, 1)].map(|(halves, amount)| {
+            most.note(Time::ZERO + MEMORY_WINDOW * halves / 2, amount);
+            most.get()
+        });
+        assert_eq!(seen, [9, 9, 9, 3]);
     }
 
     #[test]

@@ -83,6 +83,7 @@ impl Job {
             time_use: attempt.time_use.as_deref().copied().unwrap_or_else(of_totals),
             cpu_seconds,
             peak_memory_mib: attempt.usage.peak_memory_mib,
+            lacked_memory: attempt.reason == Reason::MemoryLimit || attempt.usage.memory_kills > 0,
             requested_cpus: attempt.request.cpus(),
             is_lent: attempt.is_lent,
             ..self.times(&attempt.task_id, started_ms)

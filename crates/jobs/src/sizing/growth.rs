@@ -58,15 +58,25 @@ pub(crate) struct Stopped {
     pub(crate) lendable: f64,
     /// The most that it could have grown to.
     pub(crate) capacity: f64,
+    /// The most that a node has lent to new tasks within a day or two.
+    pub(crate) recently_lendable: f64,
 }
 
 impl Stopped {
-    /// Whether no other node would help it.
+    pub(crate) const fn bound(&self) -> f64 {
+        self.capacity.max(self.recently_lendable)
+    }
+
+    /// Whether neither another node nor a quieter hour would help it.
     pub(crate) fn has_outgrown_all(&self) -> bool {
-        self.is_growing && self.peak >= self.capacity * NEARLY_ALL
+        self.is_growing && self.peak >= self.bound() * NEARLY_ALL
     }
 
     pub(crate) fn next_size_mib(&self) -> f64 {
+        if self.is_growing && self.peak >= self.capacity * NEARLY_ALL {
+            // It waits until the owners leave more.
+            return for_peak(self.peak, LEAST_MEMORY_MIB).min(self.bound() * NEARLY_ALL).ceil();
+        }
         let expected = match self.sibling_peak {
             _ if !self.is_growing => self.peak,
             Some(sibling) if sibling >= self.peak => sibling.min(self.peak * GROWTH),
@@ -94,6 +104,20 @@ mod tests {
             Stopped { lendable: 0.0, ..growing },
         ];
         assert_eq!(sizes.map(|it| it.next_size_mib()), [1_150.0, 2_300.0, 1_380.0, 1_900.0, 950.0]);
+    }
+
+    #[test]
+    fn a_task_that_has_met_the_peak_of_an_owner_waits_for_more() {
+        let stopped = Stopped {
+            peak: 2_500.0,
+            is_growing: true,
+            lendable: 2_400.0,
+            capacity: 2_400.0,
+            recently_lendable: 4_200.0,
+            sibling_peak: None,
+        };
+        assert_eq!((stopped.has_outgrown_all(), stopped.next_size_mib()), (false, 2_875.0));
+        assert!(Stopped { recently_lendable: 2_450.0, ..stopped }.has_outgrown_all());
     }
 
     #[test]

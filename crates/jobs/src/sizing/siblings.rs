@@ -23,8 +23,8 @@ pub(crate) struct Success {
 pub(crate) struct Siblings {
     runs: VecDeque<Success>,
     successes: usize,
-    /// Of the running tasks that are past their start: their number, and the mean of their peaks.
-    running: (usize, f64),
+    /// How many of the running tasks are past their start.
+    running: usize,
     /// They change only in steps, because each change is a new request to the core.
     pub(crate) cpus: Option<f64>,
     pub(crate) memory_mib: Option<f64>,
@@ -41,13 +41,14 @@ impl Siblings {
 
     /// Updates the estimates. The mean packs a node best: its tasks even each other out, and one that needs more grows.
     pub(crate) fn note_running(&mut self, peaks_mib: &[f64]) {
-        self.running = (peaks_mib.len(), mean(peaks_mib.iter().copied()).unwrap_or(0.0));
+        self.running = peaks_mib.len();
         let runs = self.runs.iter().filter(|_| self.has_successes());
         let cpus = runs.clone().map(|run| run.cpus).collect::<Option<Vec<_>>>();
         let cpus =
             cpus.and_then(|all| mean(all.into_iter())).map(|it| for_peak(it, LEAST_LENT_CPUS));
-        let peak_mib = mean(runs.map(|run| run.peak_mib)).unwrap_or(0.0).max(self.running.1);
-        let memory_mib = (peak_mib > 0.0).then(|| for_peak(peak_mib, LEAST_MEMORY_MIB).ceil());
+        let of_runs: Vec<_> = runs.map(|run| run.peak_mib).collect();
+        let memory_mib =
+            [&of_runs[..], peaks_mib].into_iter().filter_map(typical_mib).reduce(f64::max);
         self.cpus = step(self.cpus, cpus);
         self.memory_mib = step(self.memory_mib, memory_mib);
     }
@@ -59,7 +60,7 @@ impl Siblings {
 
     /// How many tasks have shown what they need.
     pub(crate) const fn known(&self) -> usize {
-        self.successes + self.running.0
+        self.successes + self.running
     }
 
     pub(crate) fn peak_mib(&self) -> Option<f64> {
@@ -70,6 +71,14 @@ impl Siblings {
     pub(crate) fn time_to_peak(&self) -> Option<Duration> {
         self.runs.iter().map(|run| run.time_to_peak).max().filter(|_| self.has_successes())
     }
+}
+
+/// Where a few large tasks raise the mean, that is margin enough for the others.
+fn typical_mib(peaks_mib: &[f64]) -> Option<f64> {
+    let mean_mib = mean(peaks_mib.iter().copied())?;
+    let mut sorted = peaks_mib.to_vec();
+    let (_, median_mib, _) = sorted.select_nth_unstable_by(peaks_mib.len() / 2, f64::total_cmp);
+    Some(for_peak(median_mib.min(mean_mib), LEAST_MEMORY_MIB).max(mean_mib).ceil())
 }
 
 fn mean(values: impl Iterator<Item = f64>) -> Option<f64> {

@@ -61,12 +61,9 @@ fn a_task_without_a_size_grows_and_a_stated_size_is_its_limit() {
 }
 
 #[track_caller]
-fn leak_fails(cluster: &ReferenceCluster) -> Vec<Value> {
+fn leak_fails(cluster: &ReferenceCluster, cause: &str) -> Vec<Value> {
     let ann = user_with_program(cluster);
-    ann.fails(
-        "headroom run --queue --wait -n leak --retries 5 -e PAUSE=0.05 ./grow 9000 0",
-        "no node lends it more than",
-    );
+    ann.fails("headroom run --queue --wait -n leak --retries 5 -e PAUSE=0.05 ./grow 9000 0", cause);
     attempts(ann, "leak")
 }
 
@@ -74,7 +71,7 @@ fn leak_fails(cluster: &ReferenceCluster) -> Vec<Value> {
 fn a_leak_fails_at_the_limit_of_its_user() {
     let Some(cluster) = ReferenceCluster::start() else { return };
     limit_memory(&cluster);
-    assert_eq!(leak_fails(&cluster).len(), 1);
+    assert_eq!(leak_fails(&cluster, "a limit of its user or role allows 900 MiB").len(), 1);
 }
 
 #[test]
@@ -85,8 +82,38 @@ fn default_nodes_move_a_leak_to_the_largest_one_where_it_fails() {
         .into_iter()
         .enumerate()
         .for_each(|(node, mib)| cluster.join(node, &lending(mib)));
-    let attempts = leak_fails(&cluster);
+    let attempts = leak_fails(&cluster, "no node lends it more than");
     assert!(attempts.len() <= 2 && attempts[0]["hostname"] == "node2", "{attempts:#?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_let_a_task_wait_for_the_end_of_an_owners_peak() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.join(0, &lending(2_400));
+    let ann = user_with_program(&cluster);
+    ann.out("headroom run true");
+    let owner = cluster.nodes[0].shell("root");
+    owner.write_file("grow", GROW);
+    let _peak = owner.spawn("exec perl grow 1200 25");
+    ann.out("sleep 5; headroom run --queue --wait -n patient -e PAUSE=0.05 ./grow 1700 1");
+    assert_eq!(attempts(ann, "patient")[1]["reason"], "preempted");
+}
+
+#[test]
+#[ignore = "cargo xtask test lent"]
+fn default_nodes_let_no_task_time_out_for_other_work() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = user_with_program(&cluster);
+    let work = "perl -e '$ENV{HEADROOM_INDEX} <= 4 ? sleep 3 : do { 1 while (times)[0] + (times)[1] < 2 }'";
+    ann.out(&format!("headroom run --wait --array 1-$((4 + 6 * $(nproc))) -n mixed -c 1 -m 64MiB --max-time 6s -- {work}"));
+    assert!(attempts(ann, "mixed").iter().all(|it| it["state"] == "finished"));
+
+    ann.out("headroom run --queue -n starved --max-time 8s -- perl -e '1 while (times)[0] + (times)[1] < 4'");
+    let busy = "for _ in $(seq $(nproc)); do timeout 10 sha256sum /dev/zero & done; wait";
+    ann.until("headroom ps | grep 'starved.* lent '");
+    cluster.nodes[0].shell("root").out(busy);
+    ann.out("headroom wait starved; headroom inspect starved | grep 'time limit while other work'");
 }
 
 #[track_caller]
@@ -131,6 +158,26 @@ fn an_idle_request_is_lent_again_and_wins_when_it_is_needed() {
 }
 
 #[test]
+#[ignore = "cargo xtask test upgrade"]
+fn earlier_agent_keeps_the_starting_size_as_the_limit() {
+    const BINARY: &str = "/usr/local/sbin/headroom";
+    let earlier = std::env::var_os("HEADROOM_EARLIER_PROGRAM").expect("the suite sets it");
+    let installed = [(std::path::Path::new(&earlier), BINARY)];
+    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
+    cluster.join(0, "");
+    for machine in [&cluster.allocator, &cluster.laptop] {
+        machine.shell("root").out(&format!("umount --lazy {BINARY}"));
+    }
+    cluster.start_allocator();
+    let ann = user_with_program(&cluster);
+    ann.out("headroom run --array 1-8 --wait -n small ./grow 50 2");
+    ann.out("headroom why small | grep 'older than 0.12'");
+    ann.out("headroom run --queue --wait -n large --retries 2 ./grow 200 0");
+    let [second, first] = &attempts(ann, "large")[..] else { panic!("not two attempts") };
+    assert!(first["state"] == "failed" && second["memory_mib"] == 256.0, "{first} {second}");
+}
+
+#[test]
 fn a_jvm_without_a_size_gets_a_heap_by_its_node() {
     let Some(cluster) = with_one_node("", "") else { return };
     let line = "headroom run -- java -XX:+PrintFlagsFinal -version | awk '$2 == \"MaxHeapSize\" { print int($4 / 2^20) }'";
@@ -144,7 +191,7 @@ fn default_nodes_run_a_task_on_each_cpu() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out("headroom run --array 1-$(nproc) -c 1 -m 16MiB -n all -- sha256sum /dev/zero");
-    ann.until("[ $(headroom ps | grep -c running) = $(nproc) ]");
+    ann.until("[ $(headroom ps | grep -c ' lent ') = $(nproc) ]");
 }
 
 /// Prints both times. The tasks compute little, so that memory is what they wait for.
@@ -173,7 +220,7 @@ fn mixed_tasks_without_sizes_all_succeed() {
         assert_eq!(done.code, 0, "{}", done.err);
         started.elapsed().as_secs_f64()
     });
-    let attempts = ann.out("headroom job history without --limit 1000 --csv | tail -n +2 | wc -l");
+    let attempts = attempts(ann, "without").len();
     println!(
         "exact sizes {exact_s:.0} s, none {without_s:.0} s in {attempts} attempts: {:.2}",
         without_s / exact_s

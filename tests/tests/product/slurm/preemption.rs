@@ -35,9 +35,11 @@ fn a_preempted_job_is_pending_under_its_id_or_fails_after_sigterm() {
 fn a_job_that_no_node_would_ever_lend_to_is_refused() {
     let Some(site) = Site::start(&[LENDS]) else { return };
     assert_eq!(site.out("sinfo -h -o '%P %c'"), "lent* 4");
-    for (options, cause) in
-        [("--mem 15000", "lends more than 14400"), ("-p guaranteed", "has no node"), ("-N2", "needs 2 nodes")]
-    {
+    for (options, cause) in [
+        ("--mem 15000", "lends more than 14400"),
+        ("-p guaranteed", "has no node"),
+        ("-N2", "needs 2 nodes"),
+    ] {
         let done = site.run(&format!("sbatch {options} --wrap true"));
         assert!(done.code == 1 && done.err.contains(cause), "{done:?}");
     }

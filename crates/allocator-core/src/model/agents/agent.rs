@@ -19,6 +19,7 @@ use crate::{
         reservation::Parts,
         shared_gpus::{GpuNumber, SharedGpus},
     },
+    policy::lent_memory::RecentMaximum,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
@@ -64,6 +65,8 @@ pub struct Agent {
     pub kept: Kept,
     /// What may be lent in all, lent included.
     pub lendable: Amounts,
+    /// In thousandths of a MiB.
+    pub(crate) most_lendable_memory: RecentMaximum,
     /// Held by tasks on lent resources.
     pub lent: Amounts,
     /// In offers of lent resources.
@@ -121,6 +124,7 @@ impl Agent {
             lent: Amounts::ZERO,
             lent_offered: Amounts::ZERO,
             lendable: Amounts::ZERO,
+            most_lendable_memory: RecentMaximum::default(),
             used: Amounts::ZERO,
             offers: SmallVec::new(),
             filters: Default::default(),
