@@ -5,12 +5,13 @@ pub(crate) mod session;
 use std::time::Duration;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
+use headroom_proto::v1::JobKind;
 
 use crate::client::Client;
 use crate::exit;
 use crate::failure::Failure;
 use crate::job::service;
-use crate::job_client;
+use crate::job_client::{self, Target};
 use crate::signals::Signals;
 use crate::task_lookup;
 use session::{Rights, Streams, attend};
@@ -72,7 +73,8 @@ pub(crate) async fn target(
         return Ok(named);
     }
     let own = job_client::find(client, name, None).await?;
-    if own.is_some_and(|target| !target.state().is_final() && target.task.is_some()) {
+    let is_one_or_array = |it: &Target| it.task.is_some() || it.job.kind() == JobKind::Array;
+    if own.is_some_and(|target| !target.state().is_final() && is_one_or_array(&target)) {
         return job_client::task_ids(client, name, None).await;
     }
     let found = task_lookup::find(client, name, "", Duration::ZERO).await?;

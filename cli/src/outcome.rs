@@ -4,12 +4,15 @@ use std::borrow::Cow;
 
 use headroom_agent::runtime::containers::OVER_REQUEST;
 use headroom_client::exit_code;
+use headroom_jobs::sizing::OUTGROWN;
 use headroom_proto::v1::{FailureCause, Reason, TaskAttempt, TaskState, TaskStatus};
 use nix::sys::signal::Signal;
 
 use crate::{exit, state};
 
 /// The next step after the kernel has killed something for memory.
+const LESS_MEMORY: &str =
+    "check it for a leak; `headroom lending` and `headroom limit list` show what it can get";
 const MORE_MEMORY: &str = "ask for more with --memory, or allow more with --limit-memory";
 
 /// The next steps that name a command's own flags.
@@ -116,10 +119,8 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
                 "" => "the kernel killed it for passing its memory limit",
                 message => message,
             };
-            RunOutcome {
-                hint: Some(MORE_MEMORY.into()),
-                ..said(format!("out of memory: {message}"))
-            }
+            let hint = if message.starts_with(OUTGROWN) { LESS_MEMORY } else { MORE_MEMORY };
+            RunOutcome { hint: Some(hint.into()), ..said(format!("out of memory: {message}")) }
         }
         (TaskState::Failed, ..) if has_exceeded_disk(status) => RunOutcome {
             hint: Some("ask for more with --disk".into()),
@@ -144,7 +145,11 @@ fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
         }
         (TaskState::Failed, _, Some(signal)) => {
             let name = Signal::try_from(signal).map_or("", Signal::as_str);
-            said(format!("killed by signal {signal} {name}"))
+            let is_alarm = signal == Signal::SIGALRM as i32;
+            RunOutcome {
+                hint: is_alarm.then(|| "a Slurm job dies by this signal at its --time".into()),
+                ..said(format!("killed by signal {signal} {name}"))
+            }
         }
         (TaskState::Killed, ..) if we_asked => RunOutcome::quiet(code),
         _ => said(with_detail(

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use headroom_jobs::diagnosis::Cause;
 use headroom_jobs::sizing::{self, LEAST_CPUS, LEAST_MEMORY_MIB};
 use headroom_proto::v1::{
     GetJobRequest, JobSelector, Resources, TaskAttempt, TaskInstance, TaskState,
@@ -111,12 +112,19 @@ impl Advice {
         let cpus = time_use.peak_cpus.or(mean_cpus).map(tenths);
         let memory_mib =
             attempt.peak_memory_mib.map(|peak| sizing::for_peak(peak, LEAST_MEMORY_MIB).ceil());
+        // The peak of such a run is only its limit.
+        let cause = time_use.diagnosis.as_ref().map(|it| it.cause.as_str());
+        let lacked_memory =
+            [Cause::OutOfMemory, Cause::Thrashing].iter().any(|it| Some(it.word()) == cause);
+        let more_mib = (held.memory_mib * sizing::GROWTH).max(memory_mib.unwrap_or(0.0));
+        let memory_mib = if lacked_memory { Some(more_mib) } else { memory_mib };
         Some(Self {
             task_id: attempt.task_id.clone(),
             cpus: Size { held: held.cpus, needs: cpus, follows_use: false },
             memory_mib: Size { held: held.memory_mib, needs: memory_mib, follows_use: false },
             measured_ms,
             confidence: match attempt.state() {
+                _ if lacked_memory => "low: it lacked memory",
                 TaskState::Finished => "high: a whole run",
                 _ => "low: a part of a run",
             },
@@ -159,6 +167,10 @@ pub(super) async fn advise(
     let frees =
         |of: fn(&Advice) -> Size| tasks.iter().fold(0.0, |sum, task| sum + of(task).frees());
     let (frees_cpus, frees_memory_mib) = (frees(|task| task.cpus), frees(|task| task.memory_mib));
+    let needs_more = tasks
+        .iter()
+        .flat_map(|it| [it.cpus, it.memory_mib])
+        .any(|it| !it.follows_use && it.needs > Some(it.held));
     let rows: Vec<_> = tasks.iter().map(Advice::row).collect();
     output.either(&Listing { tasks, frees_cpus, frees_memory_mib }, || {
         if rows.is_empty() {
@@ -169,9 +181,10 @@ pub(super) async fn advise(
         let memory = (frees_memory_mib > 0.0).then(|| amount::memory(frees_memory_mib));
         let freed: Vec<_> = cpus.into_iter().chain(memory).collect();
         let table = table::print(&COLUMNS, rows, table::room(), output);
+        let subject = if needs_more { "The smaller sizes" } else { "These sizes" };
         match freed.is_empty() {
             true => table,
-            false => format!("{table}\n\nThese sizes would free {}.", freed.join(" and ")),
+            false => format!("{table}\n\n{subject} would free {}.", freed.join(" and ")),
         }
     })
 }

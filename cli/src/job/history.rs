@@ -12,7 +12,7 @@ use super::{row, time_use::Record};
 use crate::amount;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::job_client::{self, TaskPages};
+use crate::job_client::{self, Target, TaskPages};
 use crate::output::{self, Output, Tone};
 use crate::table::{self, Column, Item};
 use crate::{csv_output, duration, state};
@@ -134,8 +134,12 @@ pub(super) async fn history(
     output: Output,
 ) -> Result<(), Failure> {
     let now = since_1970();
+    let name = args.job.as_deref().unwrap_or_default();
+    let target = if name.is_empty() { None } else { job_client::find(client, name, None).await? };
+    // A number or OWNER/NAME means one job, and a name all that have had it.
+    let only = target.as_ref().filter(|it| it.name() != name);
     let request = GetEndedRequest {
-        name: args.job.clone().unwrap_or_default(),
+        name: only.map_or(name, Target::name).to_owned(),
         since_ms: duration::millis(now.saturating_sub(args.since)),
         failed: args.failed,
         most: args.most,
@@ -144,8 +148,11 @@ pub(super) async fn history(
     let action = "cannot read the history";
     let answer = answer.map_err(|status| client.failure(action, &status, Subject::Nothing))?;
     let mut tasks: Vec<Ended> = answer.into_inner().tasks.into_iter().map(Ended::from).collect();
-    if let Some(name) = &args.job {
-        add_lines(&mut tasks, name, client).await?;
+    if let Some(only) = only {
+        tasks.retain(|task| task.submitted_ms.is_none_or(|ms| ms == only.job.submitted_ms));
+    }
+    if args.job.is_some() {
+        add_lines(&mut tasks, target, client).await?;
         let jobs: BTreeSet<_> = tasks.iter().filter_map(|task| task.submitted_ms).collect();
         if jobs.len() > 1 {
             output::note(format!(
@@ -176,9 +183,12 @@ pub(super) async fn history(
     output.either(&Listing { tasks }, text)
 }
 
-/// Gives the tasks of the job with this name their lines or rows.
-async fn add_lines(ended: &mut [Ended], name: &str, client: &Client) -> Result<(), Failure> {
-    let target = job_client::find(client, name, None).await?;
+/// Gives the tasks of an array their lines or rows.
+async fn add_lines(
+    ended: &mut [Ended],
+    target: Option<Target>,
+    client: &Client,
+) -> Result<(), Failure> {
     let Some(target) = target.filter(|it| it.job.kind() == JobKind::Array) else { return Ok(()) };
     let (mut pages, mut lines) = (TaskPages::new(target.selector(), &[]), BTreeMap::new());
     while let Some(page) = pages

@@ -36,7 +36,7 @@ const LONG_FORMAT: &str = "
     TRESUsageInMaxNode%18 TRESUsageInMaxTask%18 TRESUsageInMin%14 TRESUsageInMinNode%18 TRESUsageInMinTask%18
     TRESUsageInTot%14 TRESUsageOutMax%15 TRESUsageOutMaxNode%19 TRESUsageOutMaxTask%19 TRESUsageOutAve%15
     TRESUsageOutTot%15";
-const ALSO_UNMEASURED: &str = "AdminComment%14 UserCPU%10 SystemCPU%10 ConsumedEnergyRaw%17 Suspended%10 Reservation%20 WCKey%10";
+const ALSO_UNMEASURED: &str = "AdminComment%14 UserCPU%10 SystemCPU%10 ConsumedEnergyRaw%17 Suspended%10 Reservation%20 SubmitLine%20 WCKey%10";
 const SSTAT_USAGE: &str = "sstat [OPTIONS] -j JOBS";
 const SSTAT_OPTIONS: Table = "
     jobs,j= allsteps,a format,fields,o= noheader,n parsable,p parsable2,P noconvert helpformat,e help,usage,h version,V";

@@ -53,6 +53,36 @@ fn a_deadlock_is_named_and_only_its_user_can_look_into_it() {
 }
 
 #[test]
+fn peaks_and_bytes_survive_deleted_files_and_a_restart_of_the_agent() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let file = "dd if=/dev/zero of=file bs=1M count=200 status=none";
+    let spike = "perl -e '$x = 1; $x x= 100 << 20'";
+    for (job, script, peak_mib) in [
+        ("spike", format!("{file}; sleep 2; rm file; {spike}; sleep 1"), 100.0..130.0),
+        ("file", format!("sleep 2; {file}; rm file; sleep 1"), 0.0..64.0),
+    ] {
+        ann.write_file("job.sh", &format!("{script}\n"));
+        ann.out(&format!("headroom run -n {job} --upload job.sh sh job.sh"));
+        let record = &ann.run(&format!("headroom job history ann/{job} --json")).json()["tasks"][0];
+        assert!(peak_mib.contains(&record["peak_memory_mib"].as_f64().unwrap()), "{record}");
+        assert!(record["write_bytes"].as_u64() >= Some(200 << 20), "{record}");
+    }
+    ann.out("headroom job history 1 | grep spike");
+    ann.fails(&format!("headroom run -n killed -m 50MiB -- {spike}"), "memory");
+    assert_eq!(time_of(ann, "killed")["cause"], "out-of-memory");
+    ann.out("headroom job advise killed | grep '100 MiB or more'");
+
+    let hold = "$x = 1; $x x= 100 << 20; sleep 1 until -e q(free); undef $x; sleep 600";
+    let has_peak = "headroom inspect held --json | grep -E '\"peak_memory_mib\": ?10'";
+    ann.out(&format!("headroom run -d -n held -- perl -e '{hold}'"));
+    ann.until(has_peak);
+    ann.out("headroom exec held touch free; sleep 2");
+    cluster.join(0, "");
+    cluster.laptop.shell("ann").until(&format!("sleep 3; {has_peak}"));
+}
+
+#[test]
 fn an_array_has_its_slowest_tasks_and_slurm_has_seff_and_sstat() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.login.shell("ann");
