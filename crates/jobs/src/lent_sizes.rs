@@ -173,7 +173,8 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
             memory_milli_mib: memory_size.memory_mib(time, seen, pace).map(milli),
         };
         if is_new || size != Usage::default() {
-            let is_promised = !one.has_default_memory || one.no_requeue;
+            let is_promised =
+                !one.has_default_memory || one.limit_memory_mib.is_some() || one.no_requeue;
             let promised_memory_milli_mib =
                 if is_promised { request.memory_milli_mib() } else { 0 };
             cx.command(Command::ResizeLent { task: *handle, size, promised_memory_milli_mib });

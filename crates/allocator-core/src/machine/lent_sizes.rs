@@ -83,7 +83,9 @@ impl Machine {
         let Some(agent) = state.agents.at(slot) else { return Vec::new() };
         let claim = |task: &Arc<Task>| state.claim_of(task);
         let of_node = agent.tasks.iter().filter_map(|handle| state.tasks.by_handle.get(handle));
-        let found = victims(of_node.filter_map(claim).collect(), state.lent_memory(agent).capacity);
+        let memory = state.lent_memory(agent);
+        let margin = agent.total.amounts.memory_milli_mib().saturating_sub(memory.ceiling);
+        let found = victims(of_node.filter_map(claim).collect(), memory.capacity, margin);
         let account = state.accounts.get(grown.account);
         let capacity = state.lent_memory_within_limits(account);
         let need = grown.usage.memory_need_milli_mib().unwrap_or(0);
@@ -93,6 +95,6 @@ impl Machine {
         }
         let of_account =
             state.tasks.by_handle.values().filter(|task| task.account == grown.account);
-        victims(of_account.filter_map(claim).collect(), capacity)
+        victims(of_account.filter_map(claim).collect(), capacity, 0)
     }
 }

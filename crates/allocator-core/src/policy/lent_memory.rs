@@ -31,7 +31,9 @@ pub(crate) struct Claim {
 
 /// All get what they need of their promise, the oldest first, and then the rest in the same order. Those for which
 /// `capacity` does not last have to leave. Only growth makes them: what an owner needs back, the node takes.
-pub(crate) fn victims(mut claims: Vec<Claim>, capacity: u64) -> Vec<TaskHandle> {
+///
+/// A task with a promise may also burst into the node's `margin`, which the node defends itself.
+pub(crate) fn victims(mut claims: Vec<Claim>, capacity: u64, mut margin: u64) -> Vec<TaskHandle> {
     let before_growth = claims.iter().map(|claim| claim.need.min(claim.held)).sum();
     let mut left = capacity.max(before_growth);
     let mut victims = Vec::new();
@@ -44,8 +46,12 @@ pub(crate) fn victims(mut claims: Vec<Claim>, capacity: u64) -> Vec<TaskHandle> 
     });
     claims.sort_by_key(|claim| !claim.runs_once);
     for claim in claims {
-        match left.checked_sub(claim.need.saturating_sub(claim.promised)) {
+        let burst = claim.need.saturating_sub(claim.promised);
+        match left.checked_sub(burst) {
             Some(rest) => left = rest,
+            None if claim.promised > 0 && burst - left <= margin => {
+                margin -= burst - std::mem::take(&mut left);
+            }
             None => {
                 victims.push(claim.task);
                 left += claim.promised;
@@ -164,7 +170,7 @@ mod tests {
     }
 
     fn leave(claims: Vec<Claim>, capacity: u64) -> Vec<u64> {
-        victims(claims, capacity).iter().map(|task| task.number()).collect()
+        victims(claims, capacity, 0).iter().map(|task| task.number()).collect()
     }
 
     #[test]
@@ -179,6 +185,12 @@ mod tests {
         let mut both = claims(&[[6, 6, 0], [1, 6, 0]]);
         both[1].runs_once = true;
         assert_eq!(leave(both, 10), [0]);
+    }
+
+    #[test]
+    fn only_a_task_with_a_promise_bursts_into_the_margin() {
+        let leaves = |need, promised| !victims(claims(&[[1, need, promised]]), 10, 2).is_empty();
+        assert_eq!([leaves(12, 1), leaves(13, 1), leaves(11, 0)], [false, true, true]);
     }
 
     #[test]
