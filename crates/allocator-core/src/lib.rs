@@ -15,6 +15,7 @@ mod model;
 mod policy;
 
 pub use amounts::{ids, kind, names, ports, resources, time};
+pub use model::recent_maximum::MEMORY_WINDOW;
 pub use model::{
     accept, access, agent_status, agents, allocations, allowed_users, capability, command,
     constraint, domain, effect, epoch, executor, feedback, filter, fit, forecast, frameworks, gang,
@@ -22,8 +23,6 @@ pub use model::{
     record, report, request, reservation, roles, seat, shared_gpus, tasks, time_use, volume, wants,
 };
 pub use policy::{
-    acls, authorize, explain,
-    lent_memory::MEMORY_WINDOW,
-    queue,
+    acls, authorize, explain, queue,
     schedule::{MIN_WAIT, nodes::MAX_STOP_TIME},
 };

@@ -40,6 +40,7 @@ pub mod pattern;
 pub(crate) mod peaks;
 pub(crate) mod pending_reconciliation;
 pub mod quota;
+pub(crate) mod recent_maximum;
 pub mod record;
 pub(crate) mod reply;
 pub mod report;

@@ -4,10 +4,7 @@
 //! a later one, which is why all of them finish in the end.
 
 use crate::{
-    amounts::{
-        ids::{FrameworkId, TaskHandle},
-        time::Time,
-    },
+    amounts::ids::{FrameworkId, TaskHandle},
     model::{
         agents::Agent,
         request::Request,
@@ -16,7 +13,6 @@ use crate::{
     },
     policy::overcommit::ceiling,
 };
-use std::time::Duration;
 
 /// A lent task's memory, in thousandths of a MiB.
 #[derive(Clone, Copy, Debug)]
@@ -70,34 +66,10 @@ pub struct LentMemory {
     pub capacity: u64,
     /// If it had no owners.
     pub ceiling: u64,
-    /// The most that was lendable in the last [`MEMORY_WINDOW`], or in the one before.
+    /// The most that was lendable in the last [`crate::MEMORY_WINDOW`], or in the one before.
     pub recent: u64,
     /// A limit of the user or role is below what a node has for it.
     pub is_limited: bool,
-}
-
-/// Owners have their busy and their quiet hours within this time.
-pub const MEMORY_WINDOW: Duration = Duration::from_secs(24 * 3_600);
-
-/// The largest amounts of the present window and of the one before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecentMaximum {
-    since: Time,
-    before: u64,
-    present: u64,
-}
-
-impl RecentMaximum {
-    pub(crate) fn note(&mut self, now: Time, amount: u64) {
-        if now.since(self.since) >= MEMORY_WINDOW {
-            *self = Self { since: now, before: self.present, present: 0 };
-        }
-        self.present = self.present.max(amount);
-    }
-
-    fn get(self) -> u64 {
-        self.before.max(self.present)
-    }
 }
 
 impl State {
@@ -191,16 +163,6 @@ mod tests {
     fn only_a_task_with_a_promise_bursts_into_the_margin() {
         let leaves = |need, promised| !victims(claims(&[[1, need, promised]]), 10, 2).is_empty();
         assert_eq!([leaves(12, 1), leaves(13, 1), leaves(11, 0)], [false, true, true]);
-    }
-
-    #[test]
-    fn a_maximum_is_forgotten_after_two_windows() {
-        let mut most = RecentMaximum::default();
-        let seen = [(0, 9), (1, 2), (2, 3), (4, 1)].map(|(halves, amount)| {
-            most.note(Time::ZERO + MEMORY_WINDOW * halves / 2, amount);
-            most.get()
-        });
-        assert_eq!(seen, [9, 9, 9, 3]);
     }
 
     #[test]

@@ -700,7 +700,7 @@ fn a_lend_only_node_lends_what_is_idle_now_whatever_was_before() {
     waiting.want("next", 1_000);
     waiting.assert_says("next", &["other lent tasks hold 3 CPUs until they finish"]);
     waiting.want("whole", 4_000);
-    waiting.assert_says("whole", &["it never lends more than 3686.4 MiB"]);
+    waiting.assert_says("whole", &["it never lends more than 3686 MiB"]);
 }
 
 #[test]

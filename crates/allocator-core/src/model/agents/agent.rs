@@ -13,13 +13,13 @@ use crate::{
         filter::{Filters, Hides},
         node::Node,
         peaks::Peaks,
+        recent_maximum::RecentMaximum,
         record::KnownAgent,
         report::{AgentReport, UNKNOWN_RISK_MILLI, Usage},
         request::Request,
         reservation::Parts,
         shared_gpus::{GpuNumber, SharedGpus},
     },
-    policy::lent_memory::RecentMaximum,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};
