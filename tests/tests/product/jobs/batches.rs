@@ -119,7 +119,9 @@ fn a_long_task_among_short_ones_is_seen_entered_and_killed_alone() {
     });
     assert_eq!(cluster.task("many-200")["state"], "running");
     assert_eq!(inspect(&cluster, "many-200")["tasks"][0]["state"], "running");
-    assert!(cluster.headroom(&["why", "many-200"]).out.contains("many-200 does not wait"));
+    // Once it has slept for long enough, that is named.
+    let why = cluster.headroom(&["why", "many-200"]).out;
+    assert!(why.contains("many-200 does not wait") || why.contains("many-200 runs on"), "{why}");
     let page = get_json(cluster.address(), "/page/tasks").to_string();
     assert!(page.contains("\"many-200\"") && !page.contains(".batch"), "{page}");
     cluster.kill_allocator();

@@ -33,10 +33,10 @@ fn a_preempted_job_is_pending_under_its_id_or_fails_after_sigterm() {
 
 #[test]
 fn a_job_that_no_node_would_ever_lend_to_is_refused() {
-    let Some(site) = Site::start(&[LENDS]) else { return };
+    let Some(site) = Site::start(&[&format!("{LENDS}memory_mib = 1000.0\n")]) else { return };
     assert_eq!(site.out("sinfo -h -o '%P %c'"), "lent* 4");
     for (options, cause) in [
-        ("--mem 15000", "lends more than 14400"),
+        ("--mem 950", "lends more than 900"),
         ("-p guaranteed", "has no node"),
         ("-N2", "needs 2 nodes"),
     ] {
