@@ -121,7 +121,7 @@ impl Times {
         let TimeUse { cpu_wait_ms, disk_wait_ms, throttled_ms, frozen_ms, .. } = self.time_use;
         Some(match (cpu_wait_ms, disk_wait_ms, throttled_ms, frozen_ms) {
             (Some(_), Some(_), Some(_), Some(_)) => return None,
-            (_, None, None, None) if self.run_ms < 2_000 => {
+            (_, _, None, _) if self.run_ms / (self.others + 1) < 2_000 => {
                 "it ran too briefly for its node to observe more"
             }
             (_, None, None, None) => "its node's agent was away at its exit, or is older than 0.12",
