@@ -8,7 +8,7 @@ pub mod descriptors;
 pub(crate) mod file;
 pub(crate) mod full_disk;
 pub(crate) mod inherited;
-pub(crate) mod memory;
+pub mod memory;
 pub(crate) mod mount_api;
 pub(crate) mod mutex;
 pub mod parse;

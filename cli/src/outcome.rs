@@ -10,9 +10,10 @@ use nix::sys::signal::Signal;
 
 use crate::{exit, state};
 
-/// The next step after the kernel has killed something for memory.
+/// The next step after a task without a size has grown as far as it can.
 const LESS_MEMORY: &str =
     "check it for a leak; `headroom lending` and `headroom limit list` show what it can get";
+/// The next step after the kernel has killed something for memory.
 const MORE_MEMORY: &str = "ask for more with --memory, or allow more with --limit-memory";
 
 /// The next steps that name a command's own flags.

@@ -1,8 +1,12 @@
 //! Counts the page cache that is in use. The kernel calls all of it available.
 
 use super::Meter;
-use crate::sys::memory::cpu_list_bytes;
-use crate::{cgroup::Class, config::Config, measure::node, sys::parse::MemInfo};
+use crate::{
+    cgroup::Class,
+    config::Config,
+    measure::node,
+    sys::{memory::cpu_list_bytes, parse::MemInfo},
+};
 use headroom_agent_core::usage::milli_mib;
 use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;

@@ -31,8 +31,8 @@ pub(super) fn counters(
         cpu_wait_ns: sample.wait_ns,
         disk_wait_ns: blocked_ns.or_else(|| task.cgroup.as_ref()?.disk_wait_ns().ok()),
         throttled_ns: sample.throttled_ns,
-        read_bytes: sample.read_bytes.filter(|_| has_all_bytes),
-        write_bytes: sample.write_bytes.filter(|_| has_all_bytes),
+        read_bytes: if has_all_bytes { sample.read_bytes } else { None },
+        write_bytes: if has_all_bytes { sample.write_bytes } else { None },
         refault_bytes: files.refaults.map(|pages| pages.saturating_mul(page_bytes())),
     }
 }

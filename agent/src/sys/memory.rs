@@ -65,7 +65,8 @@ pub(crate) fn node_dirty_bytes() -> Option<u64> {
 }
 
 /// The free memory that the CPUs keep for themselves. The file grows with their number, so this is not for every poll.
-pub(crate) fn cpu_list_bytes() -> u64 {
+#[must_use]
+pub fn cpu_list_bytes() -> u64 {
     zone_bytes(super::parse::cpu_list_pages)
 }
 

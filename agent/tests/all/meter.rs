@@ -9,7 +9,7 @@ use headroom_agent::{
         probe::{Probe, ProbeConfig},
     },
     meter::{Message, Meter, Metered, Outputs},
-    sys::{parse::cpu_list_pages, poller::Poller},
+    sys::{memory::cpu_list_bytes, poller::Poller},
 };
 use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::Report;
@@ -42,10 +42,7 @@ async fn the_memory_of_a_node_includes_files_that_its_tasks_use_often() {
     let mut node = NodeFiles::open(&mut reader);
     let mut used_mib = || {
         let memory = node.sample(&mut reader).memory.expect("memory");
-        let zones = std::fs::read("/proc/zoneinfo").expect("the zones");
-        let page_bytes = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE);
-        let in_cpu_lists = cpu_list_pages(&zones) * page_bytes.unwrap().unwrap() as u64;
-        ((memory.total_bytes - memory.available_bytes - in_cpu_lists) >> 20) as f64
+        ((memory.total_bytes - memory.available_bytes - cpu_list_bytes()) >> 20) as f64
     };
 
     let (reports, mut report) = watch::channel(None);

@@ -69,7 +69,7 @@ pub(crate) fn first_size(job: &Job, cx: &Context<'_>, position: usize) -> Amount
     let least = if may_shrink { Amounts::ZERO } else { request };
     // Nor does one with a time limit share its CPUs on a guess.
     let has_time_limit = job.borrower(cx).is_some_and(|it| it.terms.time_limit.is_some());
-    let cpus = siblings.cpus.filter(|_| !has_time_limit);
+    let cpus = if has_time_limit { None } else { siblings.cpus };
     let cpus = cpus.map_or(request.cpus_milli(), milli).min(request.cpus_milli());
     let most_memory = if array.has_default_memory {
         array.limit_memory_mib.map_or(u64::MAX, milli)

@@ -46,7 +46,8 @@ pub(crate) fn victims(mut claims: Vec<Claim>, capacity: u64, mut margin: u64) ->
         match left.checked_sub(burst) {
             Some(rest) => left = rest,
             None if claim.promised > 0 && burst - left <= margin => {
-                margin -= burst - std::mem::take(&mut left);
+                margin -= burst - left;
+                left = 0;
             }
             None => {
                 victims.push(claim.task);

@@ -76,8 +76,8 @@ impl Siblings {
 /// Where a few large tasks raise the mean, that is margin enough for the others.
 fn typical_mib(peaks_mib: &[f64]) -> Option<f64> {
     let mean_mib = mean(peaks_mib.iter().copied())?;
-    let mut sorted = peaks_mib.to_vec();
-    let (_, median_mib, _) = sorted.select_nth_unstable_by(peaks_mib.len() / 2, f64::total_cmp);
+    let mut copy = peaks_mib.to_vec();
+    let (_, median_mib, _) = copy.select_nth_unstable_by(peaks_mib.len() / 2, f64::total_cmp);
     Some(for_peak(median_mib.min(mean_mib), LEAST_MEMORY_MIB).max(mean_mib).ceil())
 }
 
