@@ -4,18 +4,19 @@ use super::with_one_node;
 
 #[test]
 fn a_job_borrows_unless_it_refuses_or_no_node_lends_enough() {
-    let Some(cluster) = with_one_node("", "memory_mib = 1000") else { return };
+    // What the whole machine uses counts against this, also the other tests.
+    let Some(cluster) = with_one_node("", "memory_mib = 4000") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out("headroom run -v true 2>&1 | grep 'on lent resources'");
     for mode in ["--queue", "--array 1-3", "--cron @yearly"] {
-        let said = ann.out(&format!("headroom run {mode} -m 950MiB true 2>&1"));
+        let said = ann.out(&format!("headroom run {mode} -m 3800MiB true 2>&1"));
         assert!(said.contains("can never start") && said.contains("lends at most"), "{said}");
     }
     ann.out("HEADROOM_REVOCABLE=0 headroom run --queue -n picky true 2>&1 | grep 'can never start.*only guaranteed'");
     ann.out("headroom job retry picky --revocable; headroom wait picky");
-    ann.out("headroom job retry picky -m 950MiB 2>&1 | grep 'can never start'");
-    ann.out("headroom run --queue --after picky -m 950MiB true 2>&1 | grep 'starts once picky.*can never start'");
-    for flags in ["--per-node 1", "-m 600MiB"] {
+    ann.out("headroom job retry picky -m 3800MiB 2>&1 | grep 'can never start'");
+    ann.out("headroom run --queue --after picky -m 3800MiB true 2>&1 | grep 'starts once picky.*can never start'");
+    for flags in ["--per-node 1", "-m 2400MiB"] {
         ann.out(&format!("headroom gang --size 2 -c 0.1 {flags} --queue true 2>&1 | grep 'can never start.*all nodes together'"));
     }
     cluster.operator().out("headroom lending off");
