@@ -1397,6 +1397,25 @@ pub struct Command {
     /// Standard error goes to standard output, so that lines keep their order. Not in a Docker container.
     #[prost(bool, tag = "6")]
     pub one_output: bool,
+    /// The task runs in a Python environment with these packages. Not in a Docker container.
+    #[prost(message, optional, tag = "7")]
+    pub requirements: ::core::option::Option<Requirements>,
+    /// Operator.Exec puts these words before a command that runs as the task's user, unless both begin with the same word.
+    #[prost(string, repeated, tag = "8")]
+    pub exec_prefix: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// A node builds the environment with uv, once for each user and content.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Requirements {
+    /// Relative to the sandbox: a uv.lock, a pyproject.toml, or a file in the format of requirements.txt.
+    #[prost(string, tag = "1")]
+    pub file: ::prost::alloc::string::String,
+    /// Such as 3.12. Empty: what the project asks for, or else the first one on the PATH.
+    #[prost(string, tag = "2")]
+    pub python: ::prost::alloc::string::String,
+    /// The task keeps the packages of its node or image, and starts with only those if the build fails.
+    #[prost(bool, tag = "3")]
+    pub is_optional: bool,
 }
 /// A file to fetch into the sandbox. The fetcher runs as the task's user, and its memory counts
 /// towards the task's limit.
@@ -2007,7 +2026,7 @@ pub struct ExecStart {
     #[prost(string, tag = "2")]
     pub framework_id: ::prost::alloc::string::String,
     /// A path is relative to the sandbox, also of an ended task. An absolute one is in a running Docker container.
-    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "exec_start::Action", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub action: ::core::option::Option<exec_start::Action>,
 }
 /// Nested message and enum types in `ExecStart`.
@@ -2039,6 +2058,9 @@ pub mod exec_start {
         /// Writes a ProcessList to standard output.
         #[prost(bool, tag = "10")]
         ListProcesses(bool),
+        /// Connects standard input and output to this TCP port, on which a process of the task listens.
+        #[prost(uint32, tag = "11")]
+        Connect(u32),
     }
 }
 /// It runs as the task does: as its user, with its variables, within its limits.
@@ -5819,6 +5841,10 @@ pub struct JobTask {
     /// What it leaves idle on lent resources is not lent again.
     #[prost(bool, tag = "43")]
     pub holds_request: bool,
+    /// For a job that is one array with indices from 0: its tasks are the workers of a Python executor. Only as many run as
+    /// that has calls for, and `retries` are those of each call.
+    #[prost(bool, tag = "44")]
+    pub is_pool: bool,
 }
 /// How the instances of a service are restarted, replaced and placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13016,6 +13042,9 @@ pub struct ListJobNodesResponse {
     /// Whether it knows JobTask.has_default_memory.
     #[prost(bool, tag = "9")]
     pub grows_lent_tasks: bool,
+    /// Whether it knows JobTask.is_pool and Command.requirements.
+    #[prost(bool, tag = "10")]
+    pub has_pools: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {
