@@ -188,7 +188,8 @@ fn tls(config: &Config) -> Result<Server, ListenError> {
     let key = cluster_key(&config.state_dir)?;
     let own = config.tls.certificate.as_ref().zip(config.tls.key.as_ref());
     let own = own.map(|(certificate, key)| OwnCertificate::load(certificate, key)).transpose()?;
-    Ok(Server::new(Authority::new(key)?, own, certificate_fault)?)
+    let advertised = config.advertise.as_ref().map(|it| it.address.ip());
+    Ok(Server::new(Authority::new(key)?.advertising(advertised), own, certificate_fault)?)
 }
 
 /// The cluster's key, which the first start makes.

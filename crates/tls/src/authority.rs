@@ -32,13 +32,20 @@ pub struct Authority {
     cluster: Key,
     /// The key of all these certificates.
     server: Key,
+    advertised: Option<IpAddr>,
 }
 
 impl Authority {
     /// # Errors
     /// The system has no random numbers.
     pub fn new(cluster: Key) -> Result<Self, crate::KeyError> {
-        Ok(Self { cluster, server: Key::new()? })
+        Ok(Self { cluster, server: Key::new()?, advertised: None })
+    }
+
+    /// Has all certificates name this address too. A connection that is forwarded does not show it.
+    #[must_use]
+    pub fn advertising(self, advertised: Option<IpAddr>) -> Self {
+        Self { advertised, ..self }
     }
 
     /// Its own certificate, which never ends: the file for `curl --cacert`.
@@ -76,6 +83,7 @@ impl Authority {
             Ok(address) => SanType::IpAddress(address),
             Err(_) => SanType::DnsName(name.try_into().map_err(failed)?),
         }];
+        asked.subject_alt_names.extend(self.advertised.map(SanType::IpAddress));
         asked.not_before = (now - EARLIER).into();
         asked.not_after = (now + LIFETIME).into();
         asked.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -31,6 +31,9 @@ pub use server::{Server, is_tls};
 /// The name for which our own programs ask. It is no host's, and proves nothing.
 const MEMBERS: &str = "members.headroom.internal";
 
+/// A tool that asks for this name gets a certificate of the cluster's own authority, by whichever address it has come.
+const TOOLS: &str = "tools.headroom.internal";
+
 /// The cryptography of all connections.
 fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
     std::sync::Arc::new(rustls::crypto::ring::default_provider())

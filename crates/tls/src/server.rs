@@ -1,7 +1,7 @@
 //! The server's side: the cluster's key for our own programs, an ordinary certificate for others.
 
 use crate::{
-    Authority, Fingerprint, MEMBERS, OwnCertificate,
+    Authority, Fingerprint, MEMBERS, OwnCertificate, TOOLS,
     authority::{Certified, LIFETIME},
     provider,
 };
@@ -122,7 +122,9 @@ impl fmt::Debug for Server {
 
 impl Tools {
     fn config(&self, name: &str, now: SystemTime) -> Result<Arc<ServerConfig>, Error> {
-        if let Some(own) = &self.own {
+        if name != TOOLS
+            && let Some(own) = &self.own
+        {
             return self.brought(own);
         }
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
