@@ -15,7 +15,7 @@ use crate::{
     context::{Action, Context, Event},
     job::Job,
     kinds::{
-        cron, gang,
+        cron, gang, pool,
         service::{peers, replace, rollback, sizes},
     },
     lent_sizes,
@@ -71,6 +71,7 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         replace::free_node(job, now);
         peers::announce(job, cx);
     }
+    pool::finish_if_closed(job);
     let failed = job.tasks.count_of(Outcome::Failed).saturating_sub(job.header().earlier_failures);
     if job.is_done() && awaits_last_update(cx, framework) {
         return Some(now + POLL_INTERVAL);

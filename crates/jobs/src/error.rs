@@ -31,6 +31,8 @@ pub enum JobError {
         "{0} was started without --queue, --restart or --retries, so it runs only once; run it again"
     )]
     RunsOnce(String),
+    #[error("{0} is the job of a Python executor; submit its calls again from there")]
+    Pool(String),
     #[error("the specification of {0} was deleted to make space for newer jobs; submit it again")]
     SpecExpired(String),
     #[error("{0} was stopped; `headroom job run` starts it")]

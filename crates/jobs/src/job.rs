@@ -23,6 +23,7 @@ use crate::{
     attempt::Attempts,
     bad_nodes::NodeRecords,
     context::{Event, FileProblem, Peers},
+    kinds::pool::Pool,
     results::Results,
     rollout::Rollout,
     sizing::siblings::Siblings,
@@ -103,6 +104,7 @@ pub(crate) struct ControllerState {
     pub(crate) run_ms: BTreeMap<(AgentId, bool), u64>,
     pub(crate) last_batch: u32,
     pub(crate) siblings: Siblings,
+    pub(crate) pool: Pool,
     pub(crate) rollout: Rollout,
     /// How a task has failed by its new specification.
     pub(crate) trial_failure: Option<String>,
@@ -133,8 +135,9 @@ impl Job {
     #[must_use]
     pub fn new(header: Header, spec: JobSpec) -> Self {
         let unsaved = Unsaved { header: true, spec: true, ..Unsaved::default() };
+        let is_pool = spec.array().is_some_and(|array| array.is_pool);
         Self {
-            header: Header { is_gang_array: spec.is_gang_array(), ..header },
+            header: Header { is_gang_array: spec.is_gang_array(), is_pool, ..header },
             tasks: Tasks::new(spec.count()),
             spec: Arc::new(spec),
             unsaved,

@@ -3,4 +3,5 @@
 pub mod batch;
 pub(crate) mod cron;
 pub mod gang;
+pub mod pool;
 pub mod service;

@@ -291,7 +291,8 @@ fn note_success(
     peak_mib: f64,
     growth: Option<Growth>,
 ) {
-    if packed(job, cx).is_none() {
+    // A worker leaves when it has been idle.
+    if packed(job, cx).is_none_or(|array| array.is_pool) {
         return;
     }
     let ran_ms = attempt.started_ms.map(|ms| attempt.finished_ms.saturating_sub(ms));

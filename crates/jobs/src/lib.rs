@@ -7,6 +7,7 @@
 
 pub mod attempt;
 pub mod bad_nodes;
+pub mod calls;
 pub mod checkpoint;
 pub mod context;
 mod controller;

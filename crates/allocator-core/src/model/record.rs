@@ -29,7 +29,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 11;
+pub const FORMAT: u64 = 12;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -53,12 +53,17 @@ impl Version {
     const WITH_JOBS: Self = Self { format: FORMAT, needs: 9 };
     /// Allocators up to format 10 would take an array of gangs for one gang.
     const WITH_GANG_ARRAYS: Self = Self { format: FORMAT, needs: 11 };
+    /// Allocators up to format 11 would start all workers of a pool, as tasks of an array.
+    const WITH_POOLS: Self = Self { format: FORMAT, needs: 12 };
 
     /// What a registry has to say from now on, if these records are in it.
     #[must_use]
     pub fn with(self, records: &[Record]) -> Self {
         records.iter().fold(self, |version, record| match record {
             Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
+            Record::Job(key, Some(json)) if key.starts_with("job/") && json.contains(r#""is_pool":true"#) => {
+                version.max(Self::WITH_POOLS)
+            }
             Record::Job(key, Some(json))
                 if key.starts_with("job/") && json.contains(r#""is_gang_array":true"#) =>
             {

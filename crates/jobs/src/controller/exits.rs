@@ -7,6 +7,7 @@ use crate::{
     context::{Context, Event},
     exit::{self, Exit},
     job::Job,
+    kinds::pool,
     lent_sizes,
     sizing::GROWTH,
     spec::{Kind, TaskSpec},
@@ -76,6 +77,9 @@ pub(super) fn settle(
         note_failure(job, cx, (position, spec), attempt);
     } else if matches!(exit, Exit::Failed | Exit::Refused) {
         note_failure(job, cx, (position, spec), attempt);
+    }
+    if spec.is_pool {
+        return pool::settle(job, now, position, attempt, exit, ran);
     }
     let policy = spec.service.deploy;
     if policy.restart_window_ms.is_some_and(|ms| ran >= Duration::from_millis(ms)) {

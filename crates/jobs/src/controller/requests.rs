@@ -38,6 +38,7 @@ pub(super) fn due(job: &Job, cx: &Context<'_>) -> Vec<usize> {
         let allowed = array
             .max_running
             .map_or(usize::MAX, |most| most.saturating_sub(job.tasks.count_active()))
+            .min(job.count_wanted())
             .min(lent_sizes::max_starts(job, cx));
         (MAX_CONSIDERED, job.launches.len().clamp(MIN_ASKED, MAX_ASKED).min(allowed))
     });
@@ -75,8 +76,11 @@ pub(super) fn ask(job: &mut Job, cx: &mut Context<'_>) -> Vec<usize> {
     for position in &due {
         job.controller.waits.entry(*position).or_default().due_since.get_or_insert(now);
     }
-    let in_backoff =
-        job.tasks.waiting().take(MAX_ASKED).filter(|position| job.is_in_backoff(now, *position));
+    let in_backoff = job
+        .tasks
+        .waiting()
+        .take(job.count_wanted().min(MAX_ASKED))
+        .filter(|position| job.is_in_backoff(now, *position));
     let listed = if due.is_empty() { in_backoff.collect() } else { due.clone() };
     let want = |name, position, request| {
         let role = Some(job.spec().task(position).role.clone()).filter(|role| !role.is_empty());

@@ -300,6 +300,9 @@ impl Engine {
     ) -> Result<Vec<String>, JobError> {
         self.check_writable()?;
         let job = self.restartable(number)?;
+        if job.is_pool() {
+            return Err(JobError::Pool(job.summary().name.clone()));
+        }
         let is_finished = job.is_finished();
         let mut positions = select(job, which, changed.is_some())?;
         let (mut summary, mut spec) = (job.summary().clone(), JobSpec::clone(job.spec()));

@@ -1,7 +1,14 @@
-//! Changes of a live job that kill and restart nothing: pauses, operators' holds, its priority and `max_running`.
+//! Changes of a live job that kill and restart nothing: pauses, operators' holds, its priority and how many tasks run.
 
 use super::{Engine, Subscribe, changes::check_live};
-use crate::{context::Now, error::JobError, job::Summary, spec::JobSpec};
+use crate::{
+    attempt::Attempt,
+    context::Now,
+    error::JobError,
+    job::{Job, Summary},
+    kinds::pool::{Demand, Workers},
+    spec::JobSpec,
+};
 
 #[derive(Clone, Debug)]
 pub enum Pause {
@@ -45,6 +52,22 @@ impl Engine {
         header.held_by = held_by;
         self.touch(now, number);
         Ok(())
+    }
+
+    /// Tells a pool what its queue wants, and returns what has become of its workers. `None`: it is no live pool.
+    pub fn steer_pool(
+        &mut self,
+        now: Now,
+        number: u64,
+        demand: Demand,
+        exit_code: fn(&Job, &Attempt) -> u32,
+    ) -> Option<Workers> {
+        let job = self.jobs.get_mut(&number).filter(|job| job.is_live() && job.is_pool())?;
+        let workers = job.take_workers(exit_code);
+        if job.set_demand(demand) {
+            self.touch(now, number);
+        }
+        Some(workers)
     }
 
     /// Tasks that run go on, even if they are more than the new `max_running`.

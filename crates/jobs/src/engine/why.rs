@@ -74,7 +74,7 @@ impl Engine {
             .filter(|it| it.progress.is_some_and(|it| it.is_starved()))
             .max_by_key(|it| it.progress.map(|it| it.lost));
         if let Some(why) = starved
-            .filter(|_| position.is_some() || job.tasks.count_waiting() == 0)
+            .filter(|_| position.is_some() || job.count_wanted() == 0)
             .and_then(|it| why_starved(job, it))
         {
             return Some(why);
@@ -102,6 +102,10 @@ impl Engine {
         }
         if !job.has_spec() || !job.is_live() {
             return None;
+        }
+        if job.is_pool() && job.count_wanted() == 0 {
+            let summary = format!("{name} does not wait: its executor needs no further worker");
+            return Some(settled(summary, Vec::new()));
         }
         if job.tasks.count_waiting() == 0 && position.is_none() {
             return Some(settled(

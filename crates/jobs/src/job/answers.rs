@@ -72,7 +72,7 @@ impl Job {
         let running = self.launches.values().filter(counts).count() as u32;
         let count = |outcome| self.tasks.count_of(outcome) as u32;
         Counts {
-            total: (self.tasks.count() as u32 - count(Outcome::Unused)).max(running).max(1),
+            total: (self.count_used() as u32).max(running).max(1),
             running,
             succeeded: count(Outcome::Succeeded),
             failed: count(Outcome::Failed),
@@ -189,8 +189,7 @@ impl Job {
     pub fn task_views(&self, skipped: usize) -> Box<dyn Iterator<Item = TaskView<'_>> + '_> {
         if self.has_spec() {
             // The ranks that a gang has started without are its last.
-            let used = self.tasks.count() - self.tasks.count_of(Outcome::Unused);
-            return Box::new((skipped..used).map(|position| self.task_at(position)));
+            return Box::new((skipped..self.count_used()).map(|position| self.task_at(position)));
         }
         let launched = self.launches.values().map(|launch| launch.task_id.as_str());
         let only = (self.summary().kind == Kind::Task).then_some(self.summary().name.as_str());

@@ -23,7 +23,7 @@ impl Job {
         let first = self.backlog_positions().next()?;
         let next = self.request(first);
         let (tasks, total) = if self.spec.array().is_some() {
-            let tasks = self.tasks.count_waiting();
+            let tasks = self.count_wanted();
             (tasks, next.times(tasks))
         } else {
             let requests = self.backlog_positions().map(|position| self.request(position));
@@ -37,7 +37,7 @@ impl Job {
 
     pub(crate) fn backlog_positions(&self) -> impl Iterator<Item = usize> {
         let has_backlog = self.is_live() && self.has_spec();
-        let waiting = self.tasks.waiting().take_while(move |_| has_backlog);
+        let waiting = self.tasks.waiting().take(if has_backlog { self.count_wanted() } else { 0 });
         waiting.filter(|position| !self.awaits_schedule(*position))
     }
 

@@ -3,6 +3,7 @@
 use super::Job;
 use crate::{
     context::Context,
+    kinds::pool,
     sizing::{Size, growth::Growth},
     starvation::Progress,
     task::{Outcome, Phase, Stop},
@@ -110,6 +111,7 @@ impl Job {
 
     /// Notes that a task is in the launch of this name, which is about to be ordered.
     pub(crate) fn expect(&mut self, cx: &Context<'_>, position: usize, launch: &str) {
+        pool::note_start(self, position);
         let min_handle = cx.machine.next_handle().number();
         self.tasks.update(position, |task| {
             task.phase = Phase::Expected { launch: launch.to_owned(), min_handle }

@@ -80,6 +80,12 @@ pub struct Header {
     /// The registry reads this, because allocators up to its format 10 would take the job for one gang.
     #[serde(skip_serializing_if = "is_default")]
     pub is_gang_array: bool,
+    /// The registry reads this too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_pool: bool,
+    /// Of a pool: none of its later tasks has ever started.
+    #[serde(skip_serializing_if = "is_default")]
+    pub used_workers: usize,
     /// How many successful attempts had a process killed for lack of memory.
     pub memory_kills: u32,
     /// Its specification was deleted to make space.

@@ -1,7 +1,7 @@
 //! The result of a job. This is the only place that decides one.
 
 use super::{Counts, Job, Status};
-use crate::{attempt::Attempt, context::Event, task::Outcome};
+use crate::{attempt::Attempt, context::Event, kinds::pool, task::Outcome};
 use headroom_allocator_core::tasks::{Reason, TaskState};
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,7 @@ impl Job {
 
     /// Cancels the tasks that have no result, and gives the job its own.
     pub(crate) fn finish(&mut self, now_ms: u64) {
+        pool::drop_unused(self);
         for position in 0..self.tasks.count() {
             if self.tasks.get(position).outcome().is_none() {
                 self.finish_task(position, Outcome::Cancelled);

@@ -62,6 +62,7 @@ fn size(job: &Job, offer: &OfferMade) -> Option<usize> {
     // When a node is lost, nobody knows which tasks of its batches have started.
     let is_plain = array.max_running.is_none()
         && !array.always
+        && !array.is_pool
         && !array.no_requeue
         && !array.is_scheduled()
         && array.checkpoint.is_none();

@@ -1,0 +1,455 @@
+//! The queue of a [pool](crate::kinds::pool): the calls that a Python executor has submitted, the worker that has each,
+//! and their outcomes until the executor releases them. Payloads are text that the queue does not read.
+//!
+//! `allocator/src/api/pools.rs` lists what may fail.
+
+mod health;
+mod messages;
+mod output;
+#[cfg(test)]
+mod tests;
+
+pub use messages::{Call, Change, Ending, Failure, Orders, Outcome, Report, Totals};
+pub use output::{Output, Text};
+
+use crate::kinds::pool::{Demand, FailedWorker, WorkerId, Workers};
+use headroom_allocator_core::{tasks::Reason, time::Time};
+use health::Health;
+use messages::bytes_of;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What the tables need for a call, besides its text.
+const ENTRY_BYTES: usize = 512;
+/// An outcome that only names objects is at most so large, and is accepted however little room there is.
+const SMALL_OUTCOME_BYTES: usize = 256;
+const MAX_CALLS_PER_WORKER: usize = 1_000;
+const MAX_REPLY_BYTES: usize = 4 << 20;
+
+#[derive(Debug)]
+enum Progress {
+    Open {
+        holder: Option<WorkerId>,
+        failures: u32,
+        runs_alone: bool,
+    },
+    /// With its key in [`Queue::finished`].
+    Finished(u64, Outcome),
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// Without its payload, once it has finished.
+    call: Call,
+    progress: Progress,
+}
+
+#[derive(Debug, Default)]
+struct Worker {
+    calls: BTreeSet<u64>,
+    has_finished_any: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Queue {
+    retries: u32,
+    entries: BTreeMap<u64, Entry>,
+    waiting: BTreeSet<u64>,
+    /// The IDs of the finished calls, by ascending numbers in the order in which they have finished.
+    finished: BTreeMap<u64, u64>,
+    last_finished: u64,
+    workers: BTreeMap<WorkerId, Worker>,
+    /// As in [`Workers`].
+    exited: Vec<u32>,
+    health: Health,
+    totals: Totals,
+    bytes: usize,
+    /// How often the entries name each.
+    objects: BTreeMap<String, usize>,
+    is_closed: bool,
+    pub output: Output,
+    /// For the journal.
+    pub changes: Vec<Change>,
+    /// The objects that it has begun or ceased to name.
+    pub changed_objects: Vec<(String, bool)>,
+}
+
+impl Queue {
+    /// A queue that has gone through these changes.
+    pub fn restore(changes: impl IntoIterator<Item = Change>) -> Self {
+        let mut queue = Self::default();
+        for change in changes {
+            match change {
+                Change::Submit(call) => queue.insert(call),
+                Change::Finish(outcome) => queue.finish(outcome),
+                Change::Release(id) => queue.release(id),
+                Change::Totals(totals) => queue.totals = totals,
+            }
+            queue.changes.clear();
+        }
+        queue
+    }
+
+    /// The fewest changes that restore it.
+    pub fn snapshot(&self) -> impl Iterator<Item = Change> {
+        let calls = self.entries.values().map(|entry| Change::Submit(entry.call.clone()));
+        let outcomes = self.outcomes_after(0).map(|(_, outcome)| Change::Finish(outcome.clone()));
+        calls.chain(outcomes).chain([Change::Totals(self.totals)])
+    }
+
+    pub const fn set_retries(&mut self, retries: u32) {
+        self.retries = retries;
+    }
+
+    /// About how much memory it takes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes + self.output.bytes()
+    }
+
+    #[must_use]
+    pub const fn last_id(&self) -> u64 {
+        self.totals.last_id
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    #[must_use]
+    pub const fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    #[must_use]
+    pub fn count_unfinished(&self) -> usize {
+        self.entries.len() - self.finished.len()
+    }
+
+    #[must_use]
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    #[must_use]
+    pub fn names(&self, uri: &str) -> bool {
+        self.objects.contains_key(uri)
+    }
+
+    /// The call that each worker is at.
+    pub fn running(&self) -> impl Iterator<Item = u64> {
+        self.workers.values().filter_map(|worker| worker.calls.first().copied())
+    }
+
+    /// As in [`Call::batch`], for all calls that it has.
+    #[must_use]
+    pub fn batches(&self) -> BTreeSet<(u64, u64)> {
+        self.entries.values().map(|entry| entry.call.batch).collect()
+    }
+
+    fn outcomes_after(&self, cursor: u64) -> impl Iterator<Item = (u64, &Outcome)> {
+        let later = self.finished.range(cursor.saturating_add(1)..);
+        later.filter_map(|(_, id)| match &self.entries.get(id)?.progress {
+            Progress::Finished(number, outcome) => Some((*number, outcome)),
+            Progress::Open { .. } => None,
+        })
+    }
+
+    #[must_use]
+    pub fn has_outcomes_after(&self, cursor: u64) -> bool {
+        self.outcomes_after(cursor).next().is_some()
+    }
+
+    /// The next outcomes, and the cursor after them.
+    #[must_use]
+    pub fn read(&self, mut cursor: u64) -> (Vec<Outcome>, u64) {
+        let mut outcomes = Vec::new();
+        let mut bytes = 0;
+        for (number, outcome) in self.outcomes_after(cursor) {
+            if bytes >= MAX_REPLY_BYTES {
+                break;
+            }
+            bytes += ENTRY_BYTES + outcome.bytes();
+            outcomes.push(outcome.clone());
+            cursor = number;
+        }
+        (outcomes, cursor)
+    }
+
+    /// Takes calls in their order, until it has `max_bytes`. Those that it has had before are left out.
+    pub fn submit(&mut self, calls: Vec<Call>, max_bytes: usize) {
+        for call in calls {
+            if call.id <= self.totals.last_id {
+                continue;
+            }
+            if self.is_closed || self.bytes() >= max_bytes {
+                return;
+            }
+            self.insert(call);
+        }
+    }
+
+    fn insert(&mut self, call: Call) {
+        self.changes.push(Change::Submit(call.clone()));
+        self.totals.last_id = self.totals.last_id.max(call.id);
+        self.bytes += ENTRY_BYTES + bytes_of(&call.data, &call.objects);
+        self.name_objects(&call.objects);
+        self.waiting.insert(call.id);
+        let progress = Progress::Open { holder: None, failures: 0, runs_alone: false };
+        self.entries.insert(call.id, Entry { call, progress });
+    }
+
+    /// Forgets a call. One that has not finished is cancelled.
+    pub fn release(&mut self, id: u64) {
+        self.set_holder(id, None);
+        self.waiting.remove(&id);
+        let Some(Entry { call, progress }) = self.entries.remove(&id) else { return };
+        self.changes.push(Change::Release(id));
+        self.bytes -= ENTRY_BYTES + bytes_of(&call.data, &call.objects);
+        self.forget_objects(call.objects);
+        if let Progress::Finished(number, outcome) = progress {
+            self.finished.remove(&number);
+            self.bytes -= outcome.bytes();
+            self.forget_objects(outcome.objects);
+        }
+    }
+
+    pub fn release_all_but(&mut self, kept: &BTreeSet<u64>) {
+        let others = self.entries.keys().filter(|id| !kept.contains(id));
+        for id in others.copied().collect::<Vec<_>>() {
+            self.release(id);
+        }
+    }
+
+    /// Forgets all calls, and takes no more.
+    pub fn close(&mut self) {
+        self.release_all_but(&BTreeSet::new());
+        self.is_closed = true;
+    }
+
+    /// For a job that has finished. The outcomes stay.
+    pub fn cancel_unfinished(&mut self) {
+        self.finish_all(|id| Outcome { id, ending: Ending::Cancelled, ..Outcome::default() });
+        self.workers.clear();
+    }
+
+    fn finish_all(&mut self, outcome_of: impl Fn(u64) -> Outcome) {
+        let held = self.workers.values().flat_map(|worker| &worker.calls);
+        let open: Vec<_> = self.waiting.iter().chain(held).copied().collect();
+        for id in open {
+            self.finish(outcome_of(id));
+        }
+    }
+
+    fn name_objects(&mut self, uris: &[String]) {
+        for uri in uris {
+            let count = self.objects.entry(uri.clone()).or_default();
+            *count += 1;
+            if *count == 1 {
+                self.changed_objects.push((uri.clone(), true));
+            }
+        }
+    }
+
+    fn forget_objects(&mut self, uris: Vec<String>) {
+        for uri in uris {
+            let Some(count) = self.objects.get_mut(&uri) else { continue };
+            *count -= 1;
+            if *count == 0 {
+                self.objects.remove(&uri);
+                self.changed_objects.push((uri, false));
+            }
+        }
+    }
+
+    /// `None`: the call waits.
+    fn set_holder(&mut self, id: u64, next: Option<WorkerId>) {
+        let progress = self.entries.get_mut(&id).map(|entry| &mut entry.progress);
+        let Some(Progress::Open { holder, .. }) = progress else { return };
+        match std::mem::replace(holder, next).and_then(|before| self.workers.get_mut(&before)) {
+            Some(worker) => worker.calls.remove(&id),
+            None => self.waiting.remove(&id),
+        };
+        match next {
+            Some(worker) => self.workers.entry(worker).or_default().calls.insert(id),
+            None => self.waiting.insert(id),
+        };
+    }
+
+    /// The first outcome of a call counts.
+    fn finish(&mut self, outcome: Outcome) {
+        self.set_holder(outcome.id, None);
+        if !self.waiting.remove(&outcome.id) {
+            return;
+        }
+        self.name_objects(&outcome.objects);
+        let Some(entry) = self.entries.get_mut(&outcome.id) else { return };
+        let data = std::mem::take(&mut entry.call.data);
+        let objects = std::mem::take(&mut entry.call.objects);
+        self.bytes = self.bytes + outcome.bytes() - bytes_of(&data, &objects);
+        self.totals.returned += u64::from(outcome.ending == Ending::Returned);
+        self.totals.failed += u64::from(matches!(outcome.ending, Ending::Raised | Ending::Failed));
+        self.last_finished += 1;
+        self.finished.insert(self.last_finished, outcome.id);
+        self.changes.push(Change::Finish(outcome.clone()));
+        entry.progress = Progress::Finished(self.last_finished, outcome);
+        self.forget_objects(objects);
+    }
+
+    fn finish_or_retry(&mut self, worker: WorkerId, outcome: Outcome) {
+        let progress = self.entries.get_mut(&outcome.id).map(|entry| &mut entry.progress);
+        let Some(Progress::Open { holder, failures, runs_alone }) = progress else { return };
+        if !outcome.may_retry || outcome.ending == Ending::Returned {
+            return self.finish(outcome);
+        }
+        // A worker repeats a report whose answer it has not got.
+        if *holder != Some(worker) {
+            return;
+        }
+        if *failures >= self.retries {
+            return self.finish(outcome);
+        }
+        *failures += 1;
+        *runs_alone = true;
+        self.set_holder(outcome.id, None);
+    }
+
+    fn has_exited(&self, worker: WorkerId) -> bool {
+        self.exited.get(worker.index as usize).is_some_and(|last| worker.attempt <= *last)
+    }
+
+    /// Takes a worker's report. [`Self::hand_out`] adds its next calls.
+    pub fn report(&mut self, worker: WorkerId, report: Report, max_bytes: usize) -> Orders {
+        let Report { mut holding, outcomes, output, .. } = report;
+        let mut orders = Orders::default();
+        let has_room = self.bytes() < max_bytes;
+        self.output.add(output, has_room);
+        let is_live = !self.has_exited(worker) && !self.is_closed;
+        if is_live {
+            if !outcomes.is_empty() || !holding.is_empty() {
+                self.health.note_start();
+            }
+            // A task has one attempt at a time.
+            let of_task =
+                WorkerId { attempt: 0, ..worker }..=WorkerId { attempt: u32::MAX, ..worker };
+            let others = self.workers.range(of_task).map(|(id, _)| *id).filter(|id| *id != worker);
+            // The last one stays until its exit is known.
+            for other in others.rev().skip(1).collect::<Vec<_>>() {
+                self.remove_worker(other);
+            }
+            self.workers.entry(worker).or_default().has_finished_any |= !outcomes.is_empty();
+        }
+        let claim = |queue: &mut Self, id: u64| {
+            if is_live && queue.waiting.contains(&id) {
+                queue.set_holder(id, Some(worker));
+            }
+        };
+        for outcome in outcomes {
+            let is_small = outcome.data.len() <= SMALL_OUTCOME_BYTES
+                && outcome.objects.len() <= 1
+                && outcome.failure.as_ref().is_none_or(|it| it.bytes() <= SMALL_OUTCOME_BYTES);
+            if is_small || self.bytes() < max_bytes {
+                self.finish_or_retry(worker, outcome);
+            } else {
+                orders.refused.push(outcome.id);
+                holding.insert(outcome.id);
+            }
+        }
+        // After a restart of the allocator, workers say what they have.
+        for id in holding.iter().take(MAX_CALLS_PER_WORKER) {
+            claim(self, *id);
+        }
+        let own = self.workers.get(&worker).map(|it| it.calls.clone()).unwrap_or_default();
+        for id in own.difference(&holding) {
+            self.set_holder(*id, None);
+        }
+        // The executor may be about to submit a later one again.
+        orders.cancelled.extend(holding.difference(&own).filter(|id| **id <= self.totals.last_id));
+        orders.must_exit = !is_live;
+        orders
+    }
+
+    /// The next calls of a worker that has none.
+    pub fn hand_out(&mut self, worker: WorkerId, max_calls: usize) -> Vec<Call> {
+        if !self.workers.get(&worker).is_some_and(|it| it.calls.is_empty()) {
+            return Vec::new();
+        }
+        // So that all workers finish at about the same time.
+        let share = self.waiting.len().div_ceil(2 * self.workers.len());
+        let mut calls = Vec::new();
+        let mut bytes = 0;
+        for id in self.waiting.iter().take(max_calls.min(share).min(MAX_CALLS_PER_WORKER)) {
+            let Some(Entry { call, progress }) = self.entries.get(id) else { continue };
+            let runs_alone = matches!(progress, Progress::Open { runs_alone: true, .. });
+            if runs_alone && !calls.is_empty() {
+                break;
+            }
+            calls.push(call.clone());
+            bytes += call.data.len();
+            if runs_alone || bytes >= MAX_REPLY_BYTES {
+                break;
+            }
+        }
+        for call in &calls {
+            self.set_holder(call.id, Some(worker));
+        }
+        calls
+    }
+
+    /// Learns which workers have exited.
+    pub fn observe(&mut self, now: Time, seen: Workers) {
+        for FailedWorker { id, attempt, exit_code } in &seen.failures {
+            let failure = Failure::of(attempt, *exit_code);
+            let Some(worker) = self.workers.get(id) else {
+                self.health.note_failed_start(now, failure);
+                continue;
+            };
+            // The limit is for the worker, and earlier calls have used a part of it.
+            let is_excused = attempt.reason == Reason::MaxCompletionTime && worker.has_finished_any;
+            match Vec::from_iter(worker.calls.iter().copied())[..] {
+                [] if !worker.has_finished_any => self.health.note_failed_start(now, failure),
+                [only] if !is_excused => self.finish_or_retry(*id, Outcome::failed(only, failure)),
+                ref suspects => self.isolate(suspects),
+            }
+            self.remove_worker(*id);
+        }
+        self.exited = seen.exited;
+        let gone = self.workers.keys().filter(|id| self.has_exited(**id));
+        for id in gone.copied().collect::<Vec<_>>() {
+            self.remove_worker(id);
+        }
+        if let Some(failure) = self.health.give_up(seen.active) {
+            let failure = Failure { is_of_start: true, ..failure };
+            self.finish_all(|id| Outcome::failed(id, failure.clone()));
+        }
+    }
+
+    /// Has each of these calls run alone, so that the next crash names its cause.
+    fn isolate(&mut self, ids: &[u64]) {
+        for id in ids {
+            let progress = self.entries.get_mut(id).map(|entry| &mut entry.progress);
+            if let Some(Progress::Open { runs_alone, .. }) = progress {
+                *runs_alone = true;
+            }
+        }
+    }
+
+    fn remove_worker(&mut self, id: WorkerId) {
+        let calls = self.workers.get(&id).map(|worker| worker.calls.clone());
+        for call in calls.into_iter().flatten() {
+            self.set_holder(call, None);
+        }
+        self.workers.remove(&id);
+    }
+
+    #[must_use]
+    pub fn demand(&self, now: Time) -> Demand {
+        let Totals { returned, failed, .. } = self.totals;
+        if self.is_closed {
+            let problem = format!("{failed} of its {} calls have failed", returned + failed);
+            return Demand::Closed { problem: (failed > 0).then_some(problem) };
+        }
+        let most = if self.health.may_start(now) { usize::MAX } else { self.workers.len() };
+        Demand::Workers(self.count_unfinished().min(most))
+    }
+}

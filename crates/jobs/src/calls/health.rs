@@ -1,0 +1,41 @@
+//! Bounds the starts of workers that fail before they take a call, for example because their node has no Python.
+
+use super::Failure;
+use headroom_allocator_core::time::Time;
+use std::time::Duration;
+
+/// Each start goes to another node, if there is one.
+const MAX_FAILED_STARTS: u32 = 3;
+/// While other workers run, the next starts wait for so long.
+const PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    /// Since a start has last succeeded.
+    failed_starts: u32,
+    last: Option<(Time, Failure)>,
+}
+
+impl Health {
+    pub(super) fn note_start(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(super) fn note_failed_start(&mut self, now: Time, failure: Failure) {
+        self.failed_starts = self.failed_starts.saturating_add(1);
+        self.last = Some((now, failure));
+    }
+
+    pub(super) fn may_start(&self, now: Time) -> bool {
+        self.failed_starts < MAX_FAILED_STARTS
+            || self.last.as_ref().is_none_or(|(at, _)| now.since(*at) >= PAUSE)
+    }
+
+    /// The last failure, if none of the `active` workers is left to run the calls. Later calls get new tries.
+    pub(super) fn give_up(&mut self, active: usize) -> Option<Failure> {
+        if self.failed_starts < MAX_FAILED_STARTS || active > 0 {
+            return None;
+        }
+        std::mem::take(self).last.map(|(_, failure)| failure)
+    }
+}

@@ -1,0 +1,133 @@
+//! What a queue exchanges with its executor and its workers, and writes to its journal.
+
+use super::Text;
+use crate::{attempt::Attempt, sparse::is_default};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+const MAX_MESSAGE_CHARS: usize = 4_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Call {
+    /// From 1, in the order of submission.
+    pub id: u64,
+    /// The first ID and the number of the calls that were submitted with it.
+    pub batch: (u64, u64),
+    pub data: String,
+    /// The URIs of the files in the store that it needs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub objects: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    #[default]
+    Returned,
+    Raised,
+    /// Its worker has failed, or it has exceeded its time limit.
+    Failed,
+    Cancelled,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Outcome {
+    pub id: u64,
+    pub ending: Ending,
+    pub data: String,
+    #[serde(skip_serializing_if = "is_default")]
+    pub objects: Vec<String>,
+    /// Whether the call starts again if it has retries left.
+    #[serde(skip_serializing)]
+    pub may_retry: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub failure: Option<Box<Failure>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Failure {
+    pub message: String,
+    pub exit_code: u32,
+    /// The attempt whose output may say more. Empty: none does.
+    pub task_id: String,
+    pub start_id: String,
+    /// No worker could start, so it is not this call's fault.
+    pub is_of_start: bool,
+}
+
+/// One line of a queue's journal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    Submit(Call),
+    Finish(Outcome),
+    Release(u64),
+    Totals(Totals),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Totals {
+    pub last_id: u64,
+    pub returned: u64,
+    pub failed: u64,
+}
+
+/// What a worker says each time.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The calls that it runs or will run. It gives back all others that have no outcome.
+    pub holding: BTreeSet<u64>,
+    pub outcomes: Vec<Outcome>,
+    pub output: Vec<Text>,
+    pub max_calls: usize,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Orders {
+    pub calls: Vec<Call>,
+    /// Those of its calls that it has to drop.
+    pub cancelled: Vec<u64>,
+    /// The outcomes that it has to put into the store, and report again.
+    pub refused: Vec<u64>,
+    pub must_exit: bool,
+}
+
+pub(super) fn bytes_of(data: &str, objects: &[String]) -> usize {
+    data.len() + objects.iter().map(|uri| uri.len() * 2).sum::<usize>()
+}
+
+impl Outcome {
+    pub(super) fn bytes(&self) -> usize {
+        bytes_of(&self.data, &self.objects) + self.failure.as_ref().map_or(0, |it| it.bytes())
+    }
+
+    pub(super) fn failed(id: u64, failure: Failure) -> Self {
+        let failure = Some(Box::new(failure));
+        Self { id, ending: Ending::Failed, may_retry: true, failure, ..Self::default() }
+    }
+}
+
+impl Failure {
+    pub(super) const fn bytes(&self) -> usize {
+        self.message.len() + self.task_id.len() + self.start_id.len()
+    }
+
+    pub(super) fn of(attempt: &Attempt, exit_code: u32) -> Self {
+        let Attempt { task_id, hostname, message, .. } = attempt;
+        let detail: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
+        let message = format!("{task_id} {} on {hostname}: {detail}", attempt.describe());
+        let handle = if attempt.has_sandbox() { attempt.handle } else { None };
+        Self {
+            message: message.trim_end_matches([':', ' ']).to_owned(),
+            exit_code,
+            task_id: task_id.clone(),
+            start_id: handle.map(|it| it.to_string()).unwrap_or_default(),
+            is_of_start: false,
+        }
+    }
+}
