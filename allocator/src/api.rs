@@ -11,6 +11,7 @@ pub(crate) mod members;
 pub(crate) mod mesos;
 pub mod metrics;
 pub mod operator;
+pub(crate) mod pools;
 pub(crate) mod reflection;
 pub(crate) mod store;
 mod user_share;

@@ -203,6 +203,10 @@ impl Jobs {
         self.engine.job(self.credentials.job_of(fingerprint)?)
     }
 
+    pub(crate) fn worker_ticket(&self, job: &Job) -> Option<String> {
+        self.credentials.worker_ticket(job)
+    }
+
     /// Gives a job's framework a record if it has none, as after an upgrade.
     fn adopt(&mut self, now: Now, id: FrameworkId, info: &FrameworkInfo) {
         if self.engine.of_framework(id).is_none() {
@@ -378,7 +382,13 @@ impl Jobs {
             }
             Action::Launch(offer, starts) => {
                 let secret = self.credentials.issue(job);
-                return Ok(launch::accept((&self.engine, job), (&offer, starts), &secret));
+                let ticket = self.credentials.worker_ticket(job);
+                return Ok(launch::accept(
+                    (&self.engine, job),
+                    (&offer, starts),
+                    &secret,
+                    ticket.as_deref(),
+                ));
             }
             Action::Authorize(token) => {
                 let specification = Box::new(spec::specification(job));

@@ -84,6 +84,8 @@ pub(crate) struct FileStore {
     opened: Instant,
     index: Arc<Mutex<Index>>,
     busy: busy::BusyFiles,
+    /// How many queues of executors name each input file.
+    pinned: Arc<Mutex<BTreeMap<ObjectId, usize>>>,
     /// By ticket.
     ticket_owners: Arc<Mutex<BTreeMap<Vec<u8>, write::Owner>>>,
     access: watch::Sender<Access>,
@@ -151,6 +153,7 @@ impl FileStore {
             newest: watch::Sender::new(index.sequence()),
             index: Arc::new(Mutex::new(index)),
             busy: busy::BusyFiles::default(),
+            pinned: Arc::default(),
             ticket_owners: Arc::default(),
             access: watch::Sender::new(Access::Opening),
             problem: watch::Sender::default(),

@@ -13,6 +13,7 @@ use crate::{
         jobs::{JobService, later_nodes::LaterNodes},
         members,
         operator::{OperatorService, lending_report},
+        pools::Pools,
         store::{FileStore, Opener},
     },
     config::{Config, ConfigError, RoleConfig, weight_milli},
@@ -185,7 +186,9 @@ pub(crate) async fn lead(
         webhooks,
         store: files.clone(),
     };
-    let routes = services::routes(config, socket, service, pages).await;
+    let pools = Pools::open(&driver, &files, &config.state_dir).await;
+    let routes = services::routes(config, socket, service, &pools, pages).await;
+    jobs.spawn(async { _ = pools.steer().await });
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
     jobs.spawn(crate::api::jobs::admission::serve(

@@ -14,6 +14,7 @@ use crate::{
         limits::LimitService,
         members,
         operator::{self, MAX_MESSAGE_BYTES},
+        pools::Pools,
         reflection, web_ui,
     },
     config::Config,
@@ -44,6 +45,7 @@ pub(crate) async fn routes(
     config: &Config,
     socket: &Arc<Socket>,
     jobs: JobService,
+    pools: &Pools,
     pages: http::Pages,
 ) -> Routes {
     let JobService { driver, operator, store, directory, .. } = jobs.clone();
@@ -68,6 +70,7 @@ pub(crate) async fn routes(
         .add_service(EventsServer::new(events.clone()))
         .into_axum_router()
         .merge(reflection::routes())
+        .merge(pools.routes())
         .merge(job_api::http::routes(jobs, events));
     let router = router.merge(mesos(config, driver, directory, epoch));
     let router = http::add(router, pages);

@@ -50,6 +50,16 @@ impl Credentials {
         Some((secret, fingerprint))
     }
 
+    /// For the workers of a pool: the fingerprint of the cluster's key, a dot, and a secret.
+    pub(super) fn worker_ticket(&self, job: &Job) -> Option<String> {
+        if !job.is_pool() {
+            return None;
+        }
+        let key = self.cluster_key.as_ref()?;
+        let text = format!("workers {} {} {}", job.number(), job.header().submitted_ms, key.pem());
+        Some(format!("{}.{}", key.fingerprint(), Fingerprint::of(text.as_bytes())))
+    }
+
     pub(super) fn job_of(&self, fingerprint: &str) -> Option<u64> {
         self.by_fingerprint.get(fingerprint).copied()
     }

@@ -34,6 +34,8 @@ use headroom_tls::Fingerprint;
 use prost::Message as _;
 use std::{path::Path, sync::Arc};
 
+const TICKET_VARIABLE: &str = "HEADROOM_WORKER_TICKET";
+
 // The engine knows no wire format, so it has its own copy of what agents accept.
 const _: () = {
     use headroom_jobs::kinds::batch;
@@ -44,27 +46,29 @@ const _: () = {
     );
 };
 
-/// `secret`: the job's.
+/// `secret` is the job's, and `ticket` that of its workers.
 pub(super) fn accept(
     (engine, job): (&Engine, &Job),
     (offer, starts): (&OfferMade, Vec<Start>),
     secret: &str,
+    ticket: Option<&str>,
 ) -> Option<Command> {
     let launch = |start: Start| -> Placed {
-        launch_in(
-            0,
-            with_stored_files(
-                describe(job, &start, &offer.node.hostname, secret),
-                (engine, job),
-                &start,
-            ),
-        )
-        .map(|(task, rest)| (RequestedTask { request: start.resources.clone(), ..task }, rest))
-        .unwrap_or_else(|error| {
-            // The core refuses it, and so the task gets an attempt that says why.
-            let (name, request, fault) = (start.name, start.resources, Some(error.to_string()));
-            (RequestedTask { name, request, fault, ..RequestedTask::default() }, None)
-        })
+        let mut task = describe(job, &start, &offer.node.hostname, secret);
+        if let Some(ticket) = ticket
+            && let Some(command) = &mut task.command
+        {
+            command.environment.insert(TICKET_VARIABLE.to_owned(), ticket.to_owned());
+        }
+        launch_in(0, with_stored_files(task, (engine, job), &start))
+            .map(|(task, rest)| (RequestedTask { request: start.resources.clone(), ..task }, rest))
+            .unwrap_or_else(|error| {
+                // The core refuses it, and so the task gets an attempt that says why.
+                let name = start.name;
+                let request = start.resources;
+                let fault = Some(error.to_string());
+                (RequestedTask { name, request, fault, ..RequestedTask::default() }, None)
+            })
     };
     let actions = AcceptActions {
         launches: starts.into_iter().map(launch).collect(),

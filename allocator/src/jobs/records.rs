@@ -189,6 +189,11 @@ fn active_attempt(
     })
 }
 
+/// As `headroom wait` would return it.
+pub(crate) fn exit_code_of(job: &Job, attempt: &Attempt) -> u32 {
+    result_out(job, Outcome::Failed, Some(attempt), true, false).exit_code
+}
+
 /// `has_started`: something has run, so that a cancellation counts as a kill.
 fn result_out(
     job: &Job,

@@ -38,6 +38,7 @@ const MAX_JOB_BYTES: usize = 1 << 20;
 pub(super) const MAX_SINGLE_TASKS: usize = 10_000;
 /// Maximum number of jobs that one waits for.
 const MAX_EARLIER: usize = 1_000;
+const MAX_POOL_WORKERS: usize = 10_000;
 const MAX_INPUTS_FROM: usize = 16;
 const CHECKPOINT_INTERVAL_MS: u64 = 600_000;
 const MAX_COMMAND_CHARS: usize = 200;
@@ -260,6 +261,7 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         at_most("framework.job.tasks", spec.count(), MAX_SINGLE_TASKS)?;
     }
     check_gang(&spec)?;
+    check_pool(&spec)?;
     at_most(
         "framework.job.gang.terms.at_least",
         spec.gang.as_ref().and_then(|gang| gang.min_size).unwrap_or(0),
@@ -315,6 +317,19 @@ fn check_gang(spec: &JobSpec) -> Result<(), Wrong> {
     Err(wrong(format_args!("framework.job.gang.{name}"), problem))
 }
 
+fn check_pool(spec: &JobSpec) -> Result<(), Wrong> {
+    if spec.tasks.iter().all(|one| !one.is_pool) {
+        return Ok(());
+    }
+    let count = spec.count();
+    let is_plain = |one: &TaskSpec| !one.always && !one.is_scheduled() && one.checkpoint.is_none();
+    if !spec.array().is_some_and(is_plain) || spec.index(count - 1) != Some(count as u32 - 1) {
+        let problem = "is for a job that is one plain array with the indices 0, 1, 2 and so on";
+        return Err(wrong("framework.job.tasks[0].is_pool", problem));
+    }
+    at_most("the workers of a pool", count, MAX_POOL_WORKERS)
+}
+
 fn positive(number: u32) -> Option<usize> {
     (number > 0).then_some(number as usize)
 }
@@ -362,6 +377,7 @@ pub(super) fn task_in(
         memory_follows_use: one.memory_follows_use,
         has_default_memory: one.has_default_memory,
         holds_request: one.holds_request,
+        is_pool: one.is_pool,
         always: one.always,
         retries: one.retries,
         no_requeue: one.no_requeue,
@@ -624,6 +640,7 @@ pub(super) fn task_out(spec: &TaskSpec) -> v1::JobTask {
         memory_follows_use: spec.memory_follows_use,
         has_default_memory: spec.has_default_memory,
         holds_request: spec.holds_request,
+        is_pool: spec.is_pool,
         deploy: deploy_out(spec.service.deploy),
         well_within_ms: spec.service.healthy_within_ms,
         former: spec.former.as_ref().map(|former| {

@@ -12,7 +12,6 @@ use headroom_allocator_core::{
     authorize::{Denied, Named, Principal},
 };
 use headroom_server::connections::Peer;
-use headroom_tls::Fingerprint;
 use std::sync::Arc;
 
 /// A caller.
@@ -180,7 +179,7 @@ fn by_secret(
     presented: &Presented,
     now_s: u64,
 ) -> Result<Option<(String, Recognised)>, Denied> {
-    let fingerprint = Fingerprint::of(presented.secret.as_bytes()).to_string();
+    let fingerprint = presented.fingerprint();
     let found = by_fingerprint(access, &fingerprint, presented.name.as_deref(), now_s);
     let caller = peer.caller();
     match found {

@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, header};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use headroom_tls::{Fingerprint, Key};
 
 /// The cookie of a browser that is signed in.
 pub(crate) const COOKIE: &str = "headroom";
@@ -12,6 +13,23 @@ pub(super) struct Presented {
     /// The principal's name, if it has to be the secret's.
     pub(super) name: Option<String>,
     pub(super) secret: String,
+}
+
+impl Presented {
+    /// As the registry has it. A client whose TLS library cannot prove a bare key sends `key:` with the Base64 of its PEM
+    /// file, or `job:` with the secret of a job's credential.
+    pub(super) fn fingerprint(&self) -> String {
+        let key = match self.secret.split_once(':') {
+            Some(("key", pem)) => BASE64_STANDARD
+                .decode(pem)
+                .ok()
+                .and_then(|pem| Key::from_pem(&String::from_utf8_lossy(&pem)).ok()),
+            Some(("job", secret)) => Key::of_secret(secret).ok(),
+            _ => None,
+        };
+        key.map_or_else(|| Fingerprint::of(self.secret.as_bytes()), |key| key.fingerprint())
+            .to_string()
+    }
 }
 
 /// HTTP's Basic, as Mesos has it, or a bearer token, or the cookie of a browser.

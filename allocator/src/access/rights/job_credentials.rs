@@ -6,9 +6,11 @@
 use super::{
     Settings,
     authentication::{Recognised, by_name, complete},
+    credentials::presented,
     delegated::local_user,
     own_user,
 };
+use axum::http::HeaderMap;
 use headroom_allocator_core::{
     access::{ALL, Grant},
     authorize::{Named, Principal, User},
@@ -47,8 +49,17 @@ fn narrow(owner: Grant, user: String) -> Grant {
 
 impl Settings {
     /// `None`: the peer's key is not that of a live job with rights.
-    pub(super) async fn recognise_job(&self, peer: &Peer) -> Option<Recognised> {
-        let fingerprint = peer.caller().key()?;
+    pub(super) async fn recognise_job(
+        &self,
+        peer: &Peer,
+        headers: &HeaderMap,
+    ) -> Option<Recognised> {
+        let sent = if peer.caller().is_encrypted() {
+            presented(headers).map(|it| it.fingerprint())
+        } else {
+            None
+        };
+        let fingerprint = peer.caller().key().or(sent.as_deref())?;
         let wanted = fingerprint.to_owned();
         let job = self.driver.peek_jobs(move |_, jobs| {
             jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone()))

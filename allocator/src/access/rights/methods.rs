@@ -152,13 +152,14 @@ const METHODS: [(&str, Need); 86] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "/metrics",
     "/page",
     "/api/v1",
     "/v1/events",
     "/v1/jobs",
     "/v1/inputs",
+    "/v1/pools",
     "/v1/queue",
     "/v1/usage",
     "/v1/why",
@@ -178,7 +179,7 @@ pub(crate) const SIGN_IN_PATH: &str = "/sign-in/";
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {
-    if path.starts_with(SIGN_IN_PATH) || path == "/v1/sign-in" {
+    if path.starts_with(SIGN_IN_PATH) || path == "/v1/sign-in" || is_at(path, "/v1/workers") {
         return Need::Invitation;
     }
     let action = ACTIONS.iter().find(|(own, _)| *own == path).map(|(_, method)| *method);

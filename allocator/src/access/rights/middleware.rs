@@ -22,7 +22,6 @@ use headroom_allocator_core::{
     authorize::{Action, Denied, Principal},
 };
 use headroom_server::{connections::Peer, log::AUDIT, origin};
-use headroom_tls::Fingerprint;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tonic::{Status, transport::server::TcpConnectInfo};
@@ -128,7 +127,7 @@ async fn recognised(
     let (access, rules) = (settings.driver.access(), settings.socket.rules.rules());
     let mut recognised = recognise(peer, headers, &access, &rules, now_s()).await?;
     if recognised.principal == Principal::Nobody
-        && let Some(job) = settings.recognise_job(peer).await
+        && let Some(job) = settings.recognise_job(peer, headers).await
     {
         recognised = job;
     }
@@ -150,7 +149,7 @@ async fn recognised(
 
 /// The fingerprints of the keys and secrets that a request may prove.
 pub(crate) fn fingerprints(peer: &Peer, headers: &HeaderMap) -> Vec<String> {
-    let secret = presented(headers).map(|it| Fingerprint::of(it.secret.as_bytes()).to_string());
+    let secret = presented(headers).map(|it| it.fingerprint());
     peer.caller().key().map(str::to_owned).into_iter().chain(secret).collect()
 }
 

@@ -24,7 +24,7 @@ use headroom_tls::Fingerprint;
 use prost::Message;
 use serde_json::{Map, Value, json};
 use std::convert::Infallible;
-use tokio_stream::StreamExt as _;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Status};
 
 /// Maximum size of a file that one request reads.
@@ -67,18 +67,24 @@ pub(crate) fn routes(service: JobService, events: EventService) -> Router {
         .with_state(service)
 }
 
-/// The body is the file.
-async fn put_input(
-    State(service): State<JobService>,
-    Extension(rights): Extension<Rights>,
+/// The size and the content of a file that is a request's body.
+pub(crate) fn file_of(
     request: HttpRequest,
-) -> Result<Json<Value>, Error> {
+) -> Result<(u64, impl Stream<Item = Result<Bytes, Status>> + Unpin), Status> {
     let length = request.headers().get(header::CONTENT_LENGTH);
     let size_bytes = length.and_then(|length| length.to_str().ok()?.parse().ok());
     let size_bytes =
         size_bytes.ok_or_else(|| Status::invalid_argument("Content-Length is missing"))?;
     let chunks = request.into_body().into_data_stream();
-    let chunks = chunks.map(|chunk| chunk.map_err(|error| Status::aborted(error.to_string())));
+    Ok((size_bytes, chunks.map(|chunk| chunk.map_err(|error| Status::aborted(error.to_string())))))
+}
+
+async fn put_input(
+    State(service): State<JobService>,
+    Extension(rights): Extension<Rights>,
+    request: HttpRequest,
+) -> Result<Json<Value>, Error> {
+    let (size_bytes, chunks) = file_of(request)?;
     let header = v1::PutInputRequest { size_bytes, ..Default::default() };
     let id = service.store.upload(&rights, &header, chunks).await?;
     let id = id.ok_or_else(|| Status::invalid_argument("the file is missing"))?;
@@ -215,7 +221,7 @@ impl<M: Message + Default, S: Send + Sync> FromRequest<S> for Call<M> {
     }
 }
 
-struct Error(Status);
+pub(crate) struct Error(Status);
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {

@@ -120,6 +120,7 @@ impl JobService {
             reserves_numbers: true,
             has_gang_layouts: true,
             grows_lent_tasks: true,
+            has_pools: true,
             only_lends,
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })

@@ -34,6 +34,7 @@ impl OperatorService {
             Some(Action::ListProcesses(_)) => {
                 (Thing::Task(&task), "listed the processes of a task")
             }
+            Some(Action::Connect(_)) => (Thing::Task(&task), "connected to a port of a task"),
             Some(Action::Unpack(_)) => (Thing::Task(&task), "copied files to a task"),
             Some(Action::Pack(_)) => (Thing::Output(&task), "copied files of a task"),
             Some(Action::Delete(_)) => (Thing::Task(&task), "deleted a file of a task"),
@@ -52,6 +53,7 @@ impl OperatorService {
                     | Action::CommandAsUser(_)
                     | Action::Debug(_)
                     | Action::ListProcesses(_)
+                    | Action::Connect(_)
             )
         );
         if found.ended && is_command {

@@ -87,7 +87,7 @@ impl FileStore {
     }
 
     /// As [`Self::send`], to a node, which checks the hash of its copy.
-    pub(super) async fn send_input(
+    pub(crate) async fn send_input(
         &self,
         id: &ObjectId,
         direct: bool,

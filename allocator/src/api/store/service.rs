@@ -32,13 +32,11 @@ async fn user(rights: &Rights, login: &str) -> Result<Owner, Status> {
         rights.complete(&mut info.user);
         rights.check_framework(&info).await?;
     }
-    let name = rights.viewer(login).name;
-    Ok(Owner {
-        key: ObjectId::key_of(&name),
-        name: Some(name),
-        purpose: Purpose::Input,
-        ticket: None,
-    })
+    Ok(owner_of_inputs(rights.viewer(login).name))
+}
+
+fn owner_of_inputs(name: String) -> Owner {
+    Owner { key: ObjectId::key_of(&name), name: Some(name), purpose: Purpose::Input, ticket: None }
 }
 
 async fn header(
@@ -71,6 +69,17 @@ impl FileStore {
             return Ok(None);
         }
         self.put(reservation, expected, chunks).await.map(Some)
+    }
+
+    /// Stores what a task sends as an input file of its job's owner.
+    pub(crate) async fn upload_for(
+        &self,
+        owner: &str,
+        size_bytes: u64,
+        chunks: impl Stream<Item = Result<impl AsRef<[u8]>, Status>>,
+    ) -> Result<ObjectId, Status> {
+        let owner = owner_of_inputs(owner.to_owned());
+        self.put(self.reserve(&owner, size_bytes, false).await?, None, chunks).await
     }
 
     /// Refuses a job whose input files are not all there.

@@ -1,6 +1,6 @@
 //! Compares the store's files with those that the records name.
 
-use super::{FileStore, images, index::Named};
+use super::{FileStore, images, index::Named, lock};
 use crate::driver::CallError;
 use headroom_server::store::ObjectId;
 use std::{
@@ -21,6 +21,19 @@ pub(super) struct Sweep {
 }
 
 impl FileStore {
+    /// Takes the URIs that a queue has begun or ceased to name.
+    pub(crate) fn pin(&self, changes: Vec<(String, bool)>) {
+        let mut pinned = lock(&self.pinned);
+        for (uri, is_named) in changes {
+            let Some(Ok(id)) = ObjectId::of_uri(&uri) else { continue };
+            let before = pinned.remove(&id).unwrap_or(0);
+            let count = if is_named { before + 1 } else { before.saturating_sub(1) };
+            if count > 0 {
+                pinned.insert(id, count);
+            }
+        }
+    }
+
     /// Returns when the records that it has read are durable.
     pub(super) async fn named(&self) -> Result<Named, CallError> {
         let read_at = Instant::now();
@@ -35,6 +48,7 @@ impl FileStore {
                 *inputs.entry(id).or_insert(false) |= is_needed;
             }
         }
+        inputs.extend(lock(&self.pinned).keys().map(|id| (id.clone(), true)));
         Ok(Named { inputs, results, read_at })
     }
 

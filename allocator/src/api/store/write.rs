@@ -156,7 +156,7 @@ impl FileStore {
     }
 
     /// Whether the store has the file already, which then stays for a while.
-    pub(super) async fn has(&self, id: &ObjectId) -> Result<bool, Status> {
+    pub(crate) async fn has(&self, id: &ObjectId) -> Result<bool, Status> {
         let own = self.listed().await?;
         Ok(self.touch(id).is_some_and(|medium| medium.is_safe(own)))
     }

@@ -38,7 +38,7 @@ pub(super) fn command_of(
         environment: environment_in(command)?,
         user: command.user.clone().unwrap_or_default(),
         uris: uris.collect(),
-        one_output: false,
+        ..v1::Command::default()
     })
 }
 

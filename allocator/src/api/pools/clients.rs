@@ -1,0 +1,184 @@
+//! What an executor sends to its queue, and reads from it.
+
+use super::{Absence, Pool, Pools, await_change, deadline_after, objects};
+use crate::{access::rights::Rights, api::jobs::http::Error};
+use axum::{
+    Extension, Json,
+    extract::{Path, Query, State},
+};
+use headroom_jobs::calls::{Call, Outcome, Text};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use tonic::Status;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Update {
+    /// With another one than the queue's, it changes nothing unless it has `keep`.
+    epoch: String,
+    /// All other calls are released.
+    keep: Option<BTreeSet<u64>>,
+    release: Vec<u64>,
+    calls: Vec<Call>,
+    close: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Phase {
+    #[default]
+    Open,
+    Closed,
+    Cancelled,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Updated {
+    phase: Phase,
+    epoch: String,
+    /// Later calls have to be sent again.
+    last_id: u64,
+    /// The objects that the store lacks. No call was taken.
+    missing: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Cursors {
+    /// With another one than the queue's, the cursors count as 0.
+    epoch: String,
+    version: u64,
+    outcomes: u64,
+    output: u64,
+    wait_ms: u64,
+    with_batches: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct News {
+    phase: Phase,
+    epoch: String,
+    /// 0: there is more to read.
+    version: u64,
+    outcomes: Vec<Outcome>,
+    outcomes_cursor: u64,
+    output: Vec<Text>,
+    output_cursor: u64,
+    has_skipped_output: bool,
+    running: Vec<u64>,
+    unfinished: usize,
+    batches: BTreeSet<(u64, u64)>,
+}
+
+impl super::State {
+    fn contact(&mut self) -> Phase {
+        self.last_contact = Instant::now();
+        self.renews_lease = true;
+        if self.is_cancelled {
+            Phase::Cancelled
+        } else if self.queue.is_closed() {
+            Phase::Closed
+        } else {
+            Phase::Open
+        }
+    }
+}
+
+/// `Ok(Err(_))`: the job has finished, and has left nothing.
+async fn find(
+    pools: &Pools,
+    rights: &Rights,
+    number: u64,
+) -> Result<Result<Arc<Pool>, Phase>, Status> {
+    match pools.find(number).await {
+        Ok(pool) => check_owner(rights, &pool).map(|()| Ok(pool)),
+        Err(Absence::Finished { is_cancelled: true }) => Ok(Err(Phase::Cancelled)),
+        Err(Absence::Finished { .. }) => Ok(Err(Phase::Closed)),
+        Err(Absence::Refused(status)) => Err(status),
+    }
+}
+
+/// A call runs any code as the job's user.
+pub(super) fn check_owner(rights: &Rights, pool: &Pool) -> Result<(), Status> {
+    let summary = &pool.job.summary;
+    if rights.are_all() || rights.viewer("").has_submitted(summary) {
+        return Ok(());
+    }
+    Err(Status::permission_denied(format!("the calls of {} are {}'s", summary.name, summary.owner)))
+}
+
+pub(super) async fn update(
+    State(pools): State<Pools>,
+    Extension(rights): Extension<Rights>,
+    Path(number): Path<u64>,
+    Json(update): Json<Update>,
+) -> Result<Json<Updated>, Error> {
+    let pool = match find(&pools, &rights, number).await? {
+        Ok(pool) => pool,
+        Err(phase) => return Ok(Json(Updated { phase, ..Updated::default() })),
+    };
+    let named = update.calls.iter().flat_map(|call| &call.objects).collect();
+    let missing = objects::missing(&pools, &pool, rights.are_all(), named).await?;
+    let epoch = pool.epoch.clone();
+    let max_bytes = pools.max_bytes(&pool);
+    let updated = pools.change(&pool, move |state| {
+        let Update { keep, release, calls, close, .. } = update;
+        let phase = state.contact();
+        if close {
+            state.queue.close();
+        } else if update.epoch == epoch || keep.is_some() {
+            if let Some(kept) = &keep {
+                state.queue.release_all_but(kept);
+            }
+            for id in release {
+                state.queue.release(id);
+            }
+            if missing.is_empty() && phase == Phase::Open {
+                state.queue.submit(calls, max_bytes);
+            }
+        }
+        Updated { phase, epoch, last_id: state.queue.last_id(), missing }
+    });
+    Ok(Json(updated.await?))
+}
+
+/// Answers when there is news.
+pub(super) async fn read(
+    State(pools): State<Pools>,
+    Extension(rights): Extension<Rights>,
+    Path(number): Path<u64>,
+    Query(mut cursors): Query<Cursors>,
+) -> Result<Json<News>, Error> {
+    let pool = match find(&pools, &rights, number).await? {
+        Ok(pool) => pool,
+        Err(phase) => return Ok(Json(News { phase, ..News::default() })),
+    };
+    if cursors.epoch != pool.epoch {
+        cursors = Cursors { with_batches: cursors.with_batches, ..Cursors::default() };
+    }
+    let mut changes = pool.for_clients.subscribe();
+    if *changes.borrow_and_update() == cursors.version {
+        await_change(&pools, &mut changes, deadline_after(cursors.wait_ms)).await?;
+    }
+    let epoch = pool.epoch.clone();
+    let news = pools.change(&pool, move |state| {
+        let phase = state.contact();
+        let queue = &state.queue;
+        let (outcomes, outcomes_cursor) = queue.read(cursors.outcomes);
+        let (output, has_skipped_output) = queue.output.read(cursors.output);
+        News {
+            phase,
+            epoch,
+            version: if queue.has_outcomes_after(outcomes_cursor) { 0 } else { *changes.borrow() },
+            outcomes,
+            outcomes_cursor,
+            output,
+            output_cursor: queue.output.end(),
+            has_skipped_output,
+            running: queue.running().collect(),
+            unfinished: queue.count_unfinished(),
+            batches: if cursors.with_batches { queue.batches() } else { BTreeSet::new() },
+        }
+    });
+    Ok(Json(news.await?))
+}
