@@ -96,6 +96,7 @@ async fn run_session(
         Action::Command(_) | Action::CommandAsUser(_) => (exec_helper::ENTER, None),
         Action::Debug(_) => (exec_helper::DEBUG, None),
         Action::ListProcesses(_) => (exec_helper::PROCESSES, None),
+        Action::Connect(_) => (exec_helper::CONNECT, None),
         Action::Pack(path) => (exec_helper::PACK, Some(path)),
         Action::Unpack(path) => (exec_helper::UNPACK, Some(path)),
         Action::Delete(path) => (exec_helper::DELETE, Some(path)),
@@ -121,6 +122,11 @@ async fn run_session(
             process::run(command, None, caller).await
         }
         (Some(_), _) if !order.may_use_docker => Err(NO_DOCKER_RIGHT.into()),
+        (_, Action::Connect(port)) => {
+            let port = u16::try_from(port).map_err(|_| format!("{port} is no port"))?;
+            command.arg(&dir).arg(port.to_string());
+            process::run(command, None, caller).await
+        }
         (Some(docker), action) => {
             let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
             daemon.run_session(&launch.spec.id, action, caller).await.map_err(|e| e.to_string())

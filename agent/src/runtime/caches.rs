@@ -22,17 +22,24 @@ use crate::{
         cache_entry::{self, CONTENT},
         fetcher::image::{self, ImageConfig, PulledImage},
     },
+    sys::safe_path,
 };
 use headroom_proto::images::is_sha256;
 use headroom_server::store::ObjectId;
-use nix::unistd::Uid;
+use nix::{fcntl::OFlag, unistd::Uid};
 use std::{
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, lchown},
+    os::{
+        fd::OwnedFd,
+        unix::fs::{DirBuilderExt as _, lchown},
+    },
     path::{Path, PathBuf},
     time::SystemTime,
 };
+
+/// In a user's cache: a directory for each Python environment. Tasks lock those that they use.
+pub(crate) const ENVIRONMENTS: &str = "environments";
 
 /// Each with its directory in a user's cache.
 const PACKAGE_VARIABLES: [(&str, &str); 5] = [
@@ -103,6 +110,18 @@ pub(crate) fn hold_packages(entry: &Path, user: Option<&TaskUser>) -> io::Result
     // It may be evicted between the two steps.
     let lock = hold().or_else(|_| hold())?;
     make_dir_of(user, &entry.join(CONTENT)).map(|()| lock)
+}
+
+/// The directory with the environments of an entry. Its user can replace it.
+fn open_environments(entry: &File) -> Option<OwnedFd> {
+    safe_path::open(entry, &Path::new(CONTENT).join(ENVIRONMENTS), OFlag::O_DIRECTORY).ok()
+}
+
+/// Keeps the environment with this `venv` while the cache is trimmed, until the file is closed.
+pub(crate) fn hold_environment(entry: &File, venv: &Path) -> Option<File> {
+    let all = open_environments(entry)?;
+    let own = cache_entry::open(&safe_path::of(&all).join(venv.parent()?.file_name()?)).ok()?;
+    own.try_lock_shared().ok().map(|()| own)
 }
 
 /// An image whose layers stay for as long as this exists.

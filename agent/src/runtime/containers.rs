@@ -19,6 +19,7 @@ mod nesting;
 mod network_filter;
 mod process;
 mod promote;
+mod python_environment;
 mod remover;
 mod results;
 mod short_paths;
@@ -45,6 +46,8 @@ pub use nesting::{Nesting, Outer, Shared};
 pub(crate) use network_filter::load_network_filter;
 pub use process::Container;
 pub(crate) use process::age_of;
+pub(crate) use python_environment::PythonEnvironment;
+pub use python_environment::Requirements;
 pub use remover::Remover;
 pub(crate) use results::{WORKING_DIR_ATTRIBUTE, is_output};
 pub use spec::{

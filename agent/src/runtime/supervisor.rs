@@ -20,6 +20,7 @@ mod error;
 pub(crate) mod exec_helper;
 mod exit;
 mod fetch;
+mod forward;
 mod handle;
 mod hosts;
 mod hours_end;
@@ -77,6 +78,8 @@ pub const COPIED_FILE: &str = "copied";
 pub const CHECKS_FILE: &str = "checks.json";
 /// The settings of the task's image, for `headroom exec`.
 const IMAGE_FILE: &str = "image.json";
+/// The same for its Python environment.
+const ENVIRONMENT_FILE: &str = "environment.json";
 /// The end of the container.
 pub const EXIT_FILE: &str = "exit.json";
 /// The supervisor's own log.

@@ -215,6 +215,8 @@ pub fn spec(
         uris: command.uris.into_iter().map(Uri::from).collect(),
         batch: task.batch.into_iter().map(Into::into).collect(),
         one_output: command.one_output,
+        requirements: command.requirements.map(Into::into),
+        exec_prefix: command.exec_prefix,
         job: task.job.map(job_of),
         fails_on_memory_kill: task.fails_on_memory_kill,
         env: command.environment,

@@ -108,6 +108,8 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         fails_on_memory_kill: false,
         uris: Vec::new(),
         one_output: false,
+        requirements: None,
+        exec_prefix: Vec::new(),
         env: BTreeMap::new(),
         user: None,
         class: Class::Guaranteed,

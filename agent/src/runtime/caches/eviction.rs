@@ -1,6 +1,6 @@
 //! Measures the caches, and deletes what `agent-core/cache` chooses.
 
-use super::children;
+use super::{ENVIRONMENTS, children, open_environments};
 use crate::{
     runtime::{containers::Layout, inputs},
     sandbox::{
@@ -9,6 +9,7 @@ use crate::{
         removal::{remove_tree, remove_tree_gently},
         usage::Usage,
     },
+    sys::safe_path,
 };
 use headroom_agent_core::{
     cache::{self, Bounds, Entry, Kind},
@@ -63,7 +64,7 @@ impl CacheTrimmer {
         });
         for at in cache::expired(&entries, self.bounds) {
             self.sizes.remove(&paths[at].join(CONTENT));
-            take_out(&self.layout, &paths[at], entries[at]);
+            take_out(&self.layout, &paths[at], entries[at], InUse::Stays);
         }
         for dir in garbage(&self.layout) {
             // A thread that needs the space may be deleting it too. What is left goes in the next round.
@@ -91,7 +92,7 @@ pub(crate) fn free(layout: &Layout, shortfall: Space, in_use: InUse) -> Space {
     let chosen = cache::eviction_order(&entries).into_iter().filter(may_go);
     let mut dirs = garbage(layout)
         .into_iter()
-        .chain(chosen.filter_map(|at| take_out(layout, &paths[at], entries[at])));
+        .chain(chosen.filter_map(|at| take_out(layout, &paths[at], entries[at], in_use)));
     while shortfall.minus(freed) != Space::default()
         && let Some(dir) = dirs.next()
     {
@@ -150,7 +151,8 @@ fn list(
 }
 
 /// Moves an entry out of its cache in one step, or else the content of packages in use. Returns where that is now.
-fn take_out(layout: &Layout, path: &Path, entry: Entry) -> Option<PathBuf> {
+/// `environments`: what becomes of those that tasks run in.
+fn take_out(layout: &Layout, path: &Path, entry: Entry, environments: InUse) -> Option<PathBuf> {
     let place = layout.images().with_file_name(format!("evicted-{}", Uuid::new_v4()));
     let dir = cache_entry::open(path).ok()?;
     let is_unused = dir.try_lock().is_ok() && cache_entry::is_at(&dir, path);
@@ -161,8 +163,16 @@ fn take_out(layout: &Layout, path: &Path, entry: Entry) -> Option<PathBuf> {
         |child: PathBuf| fs::rename(&child, place.join(child.file_name().unwrap_or_default()));
     let moved = fs::create_dir_all(layout.images()).and_then(|()| match is_unused {
         true => fs::rename(path, &place),
-        false => fs::create_dir(&place)
-            .and_then(|()| children(&path.join(CONTENT)).take(MAX_MOVED).try_for_each(move_child)),
+        false => {
+            fs::create_dir(&place)?;
+            let spared = if environments == InUse::Stays { open_environments(&dir) } else { None };
+            let is_idle =
+                |it: &PathBuf| cache_entry::open(it).is_ok_and(|it| it.try_lock().is_ok());
+            let is_spared = |it: &PathBuf| spared.is_some() && it.ends_with(ENVIRONMENTS);
+            let idle = spared.iter().flat_map(|all| children(&safe_path::of(all))).filter(is_idle);
+            let others = children(&path.join(CONTENT)).filter(|it| !is_spared(it));
+            others.chain(idle).take(MAX_MOVED).try_for_each(move_child)
+        }
     });
     match moved {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

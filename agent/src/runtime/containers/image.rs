@@ -80,6 +80,7 @@ impl ContainerSpec {
             config.env.iter().filter_map(|pair| pair.split_once('=')).filter(|it| it.0 != "HOME");
         let names: Vec<_> = variables.clone().map(|(name, _)| name).collect();
         self.env.insert(IMAGE_VARIABLES.to_owned(), names.join(","));
+        self.env.insert("HEADROOM_IMAGE_WORKDIR".to_owned(), config.working_dir.clone());
         for (name, value) in variables.rev().chain(config.home.as_deref().map(|it| ("HOME", it))) {
             if image.default_variables.remove(name) || !self.env.contains_key(name) {
                 self.env.insert(name.to_owned(), value.to_owned());

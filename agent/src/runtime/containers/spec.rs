@@ -47,6 +47,12 @@ pub struct ContainerSpec {
     /// Whether standard error goes to standard output.
     #[serde(default)]
     pub one_output: bool,
+    /// The packages of its Python environment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requirements: Option<super::Requirements>,
+    /// As in task.proto.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exec_prefix: Vec<String>,
     /// The environment. PATH and HOME (the sandbox) are added where missing.
     #[serde(default)]
     pub env: BTreeMap<String, String>,
@@ -305,6 +311,11 @@ impl ContainerSpec {
             check_id("outer container", &outer.container)?;
         }
         match &self.docker {
+            Some(_) if self.requirements.is_some() => {
+                return Err(SpecError::Command(
+                    "has requirements, which a Docker container cannot get",
+                ));
+            }
             Some(docker) => docker.validate_all().map_err(SpecError::Docker)?,
             None if self.is_outer() || self.image.is_some() => {}
             None => self.command.check_program()?,
@@ -436,6 +447,8 @@ pub(super) mod tests {
             job: None,
             fails_on_memory_kill: false,
             one_output: false,
+            requirements: None,
+            exec_prefix: Vec::new(),
             env: BTreeMap::new(),
             user: None,
             class: Class::Guaranteed,

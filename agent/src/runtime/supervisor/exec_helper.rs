@@ -1,16 +1,19 @@
-//! The process of `headroom exec` and `headroom cp`. The agent executes it for each call.
+//! The process of `headroom exec`, `cp` and `forward`. The agent executes it for each call.
 //!
 //! A command joins its task as a check does. Files are read and written as the sandbox's owner, with the sandbox as
 //! root directory, so that no link leads out of it.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, BufWriter, Read as _, Write as _};
+use std::net::Ipv4Addr;
 use std::os::fd::AsFd as _;
 use std::path::{Component, Path};
 use std::process::{Command as Process, ExitCode};
 use std::sync::Arc;
 
+use nix::sched::{CloneFlags, setns};
 use nix::sys::stat::{Mode, fstat, umask};
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, fork};
@@ -19,10 +22,10 @@ use prost::Message as _;
 
 use super::child::{Role, exec, prepare};
 use super::isolation::Namespaces;
-use super::plan::Plan;
+use super::plan::{DEFAULT_PATH, Plan};
 use super::processes::{Members, open_groups};
 use super::spawner::SUBCOMMAND;
-use super::{IMAGE_FILE, SPEC_FILE, SupervisorHandle, TaskUser};
+use super::{ENVIRONMENT_FILE, IMAGE_FILE, SPEC_FILE, SupervisorHandle, TaskUser, forward};
 use crate::cgroup::Hierarchy;
 use crate::runtime::containers::{Command, Layout, SupervisorSpec};
 use crate::sandbox::archive::{Listing, RESULT_PREFIX, Root, Selection, Unpacker};
@@ -34,6 +37,8 @@ pub(crate) const ENTER: &str = "--enter";
 pub(crate) const DEBUG: &str = "--debug";
 /// Followed by the directory of the container's documents.
 pub(crate) const PROCESSES: &str = "--processes";
+/// Followed by that directory and a port.
+pub(crate) const CONNECT: &str = "--connect";
 /// Followed by the state directory, the sandbox, and a path there.
 pub(crate) const PACK: &str = "--pack";
 pub(crate) const UNPACK: &str = "--unpack";
@@ -72,6 +77,7 @@ pub(super) fn run() -> Option<ExitCode> {
             let role = if action == DEBUG { Role::Debugger } else { Role::Command };
             enter(Path::new(first), role, &second.to_string_lossy(), &user.to_string_lossy(), argv)
         }
+        (CONNECT, []) => connect(Path::new(first), second.to_str()?.parse().ok()?),
         (PACK, [path]) => {
             let layout = Layout::new(first);
             let packed = layout.archive_root(second.as_ref()).and_then(|root| {
@@ -90,7 +96,9 @@ pub(super) fn run() -> Option<ExitCode> {
 }
 
 fn finish(done: Result<u8, String>) -> ExitCode {
-    done.inspect_err(|reason| eprintln!("headroom: {reason}")).unwrap_or(FAILED).into()
+    let report =
+        |reason: &String| _ = io::stderr().write_all(format!("headroom: {reason}\n").as_bytes());
+    done.inspect_err(report).unwrap_or(FAILED).into()
 }
 
 fn load(dir: &Path) -> Result<SupervisorSpec, String> {
@@ -98,15 +106,77 @@ fn load(dir: &Path) -> Result<SupervisorSpec, String> {
     Ok(launch.ok_or("the task has ended")?)
 }
 
+/// `None`: its node has no cgroups.
+fn pids(container: &SupervisorSpec) -> Result<Option<BTreeSet<i32>>, String> {
+    let (groups, _) = open_groups(container, Hierarchy::detect())?;
+    let pids = groups.iter().flat_map(|group| group.procs().unwrap_or_default());
+    Ok((!groups.is_empty()).then(|| pids.collect()))
+}
+
 fn list_processes(dir: &Path) -> Result<u8, String> {
-    let (groups, _) = open_groups(&load(dir)?, Hierarchy::detect())?;
-    if groups.is_empty() {
-        return Err("its node has no cgroups; run `ps` there with `headroom exec`".into());
-    }
-    let pids: BTreeSet<_> =
-        groups.iter().flat_map(|group| group.procs().unwrap_or_default()).collect();
+    let pids = pids(&load(dir)?)?;
+    let pids = pids.ok_or("its node has no cgroups; run `ps` there with `headroom exec`")?;
     let list = super::process_list::list(pids);
     io::stdout().write_all(&list.encode_to_vec()).map(|()| 0).map_err(|e| e.to_string())
+}
+
+/// Connects as the task would, so that no other server that has taken the port meanwhile sees root.
+fn connect(dir: &Path, port: u16) -> Result<u8, String> {
+    let container = load(dir)?;
+    let found = pids(&container)?.map(|pids| forward::find_listener(&pids, port));
+    let found = found.transpose().map_err(|error| error.to_string())?;
+    let address = found.map_or((Ipv4Addr::LOCALHOST, port).into(), |(address, _)| address);
+    let relay = || {
+        let relayed = forward::relay(address);
+        relayed.map(|()| 0).map_err(|error| format!("port {port} of the task: {error}"))
+    };
+    if container.docker.is_none() {
+        return join(dir, &current(dir)?, Role::Helper { cache: None }, |_| relay());
+    }
+    // Whoever may use Docker can be root anyway.
+    let (_, pid) = found.ok_or("its node has no cgroups; publish the container's port")?;
+    let network = File::open(format!("/proc/{pid}/ns/net"));
+    let entered = network.and_then(|it| Ok(setns(it, CloneFlags::CLONE_NEWNET)?));
+    entered.map_err(|error| format!("cannot enter the container's network: {error}"))?;
+    relay()
+}
+
+/// The task that runs now, with all its variables.
+fn current(dir: &Path) -> Result<SupervisorSpec, String> {
+    let mut launch = load(dir)?.current(dir).ok_or("the task has ended")?;
+    if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE)).map_err(|e| e.to_string())? {
+        launch.spec.apply_image(&config);
+    }
+    if let Some(built) = checkpoint::load(&dir.join(ENVIRONMENT_FILE)).map_err(|e| e.to_string())? {
+        launch.spec.activate(&built, DEFAULT_PATH);
+    }
+    launch.spec.one_output = false;
+    Ok(launch)
+}
+
+/// Calls `then` in a process that has joined the task.
+fn join(
+    dir: &Path,
+    launch: &SupervisorSpec,
+    role: Role<'_>,
+    then: impl FnOnce(&Plan<'_>) -> Result<u8, String>,
+) -> Result<u8, String> {
+    let (groups, outer) = open_groups(&load(dir)?, Hierarchy::detect())?;
+    let stdout = io::stdout();
+    let stderr = io::stderr();
+    let failure = stderr.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?;
+    let mut members = Members::new(groups, outer);
+    members.namespaces = open_namespaces(dir, launch)?.map(Arc::new);
+    let outputs = [stdout.as_fd(), stderr.as_fd()];
+    let plan = Plan::new(launch, TaskUser::of(&launch.spec)?, &members, outputs, failure)?;
+    if let Some(namespaces) = &plan.namespaces
+        && let Some(code) =
+            fork_into(namespaces).map_err(|e| format!("cannot enter the task: {e}"))?
+    {
+        return Ok(code);
+    }
+    prepare(&plan, role)?;
+    then(&plan)
 }
 
 /// Becomes the command. Returns only if that fails.
@@ -117,14 +187,7 @@ fn enter(
     user: &str,
     argv: &[OsString],
 ) -> Result<u8, String> {
-    let container = load(dir)?;
-    let (groups, outer) = open_groups(&container, Hierarchy::detect())?;
-    let mut launch = container.current(dir).ok_or("the task has ended")?;
-    if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE)).map_err(|e| e.to_string())? {
-        launch.spec.apply_image(&config);
-    }
-    let argv = argv.iter().map(|word| word.to_string_lossy().into_owned());
-    (launch.spec.command, launch.spec.one_output) = (Command::Argv(argv.collect()), false);
+    let mut launch = current(dir)?;
     let is_strict = launch.spec.isolation.as_ref().is_some_and(|it| it.readable_dirs().is_some());
     if is_strict && matches!(role, Role::Debugger) {
         return Err(
@@ -135,31 +198,25 @@ fn enter(
     if !user.is_empty() {
         change_user(&mut launch, user)?;
     }
-    let (stdin, stdout, stderr) = (io::stdin(), io::stdout(), io::stderr());
+    let mut words = Vec::from_iter(argv.iter().map(|word| word.to_string_lossy().into_owned()));
+    if words.first() != launch.spec.exec_prefix.first() {
+        words.splice(..0, launch.spec.exec_prefix.clone());
+    }
+    launch.spec.command = Command::Argv(words);
     if !term.is_empty() {
         launch.spec.env.insert("TERM".to_owned(), term.to_owned());
         // Programs such as screen open their terminal again.
-        let _ = fchown(&stdin, TaskUser::of(&launch.spec)?.map(|user| user.ids().0), None);
+        let _ = fchown(io::stdin(), TaskUser::of(&launch.spec)?.map(|user| user.ids().0), None);
     }
-    let failure = stderr.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?;
-    let mut members = Members::new(groups, outer);
-    members.namespaces = open_namespaces(dir, &launch)?.map(Arc::new);
-    let outputs = [stdout.as_fd(), stderr.as_fd()];
-    let plan = Plan::new(&launch, TaskUser::of(&launch.spec)?, &members, outputs, failure)?;
-    if let Some(namespaces) = &plan.namespaces
-        && let Some(code) =
-            fork_into(namespaces).map_err(|e| format!("cannot enter the task: {e}"))?
-    {
-        return Ok(code);
-    }
-    prepare(&plan, role)?;
-    if !term.is_empty() {
-        // SAFETY: takes numbers only. The process leads a new session, so the terminal becomes its own.
-        unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };
-    }
-    let failed = exec(&plan);
-    eprintln!("headroom: {failed}");
-    Ok(failed.shell_code())
+    join(dir, &launch, role, |plan| {
+        if !term.is_empty() {
+            // SAFETY: takes numbers only. The process leads a new session, so the terminal becomes its own.
+            unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };
+        }
+        let failed = exec(plan);
+        eprintln!("headroom: {failed}");
+        Ok(failed.shell_code())
+    })
 }
 
 /// `None`: the task is not isolated.
@@ -194,6 +251,7 @@ fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), String> {
             return Err("the task's owner has chosen all programs of its image, so they run as no other user".into());
         }
         launch.spec.env.clear();
+        launch.spec.exec_prefix.clear();
         (launch.spec.user, launch.home) = (Some(user.to_owned()), Some("/".into()));
     }
     Ok(())

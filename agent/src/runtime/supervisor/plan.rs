@@ -14,7 +14,8 @@ use super::user::TaskUser;
 use super::{core_dumps, mounts};
 use crate::runtime::containers::{Command, ImageMount, SupervisorSpec, docker::Volume};
 
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) const DEFAULT_PATH: &str =
+    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// What the child does between fork and exec.
 pub(super) struct Plan<'a> {

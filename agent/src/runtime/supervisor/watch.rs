@@ -5,6 +5,7 @@ mod batch;
 mod caches;
 mod gang;
 mod inputs;
+mod requirements;
 
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -39,7 +40,9 @@ use super::{
 };
 use crate::cgroup::Class;
 use crate::runtime::caches::HeldImage;
-use crate::runtime::containers::{SupervisorSpec, batch::shares_container, docker};
+use crate::runtime::containers::{
+    PythonEnvironment, SupervisorSpec, batch::shares_container, docker,
+};
 use crate::runtime::outputs::Outputs;
 use crate::sandbox::spare::Spare;
 use crate::sys::clock::{now, unix_ms};
@@ -94,6 +97,10 @@ pub(super) struct Watch {
     image: Option<HeldImage>,
     /// The lock on its cache of packages.
     packages: Option<File>,
+    /// With the lock on it.
+    environment: Option<(PythonEnvironment, Option<File>)>,
+    /// Takes the standard output of the child that builds that.
+    answer: Option<File>,
     started_unix_ms: u64,
     /// Of the children before the task's program.
     earlier_usage: ProcessUsage,
@@ -137,6 +144,8 @@ impl Watch {
             spare: None,
             image: None,
             packages: None,
+            environment: None,
+            answer: None,
             started_unix_ms: unix_ms(),
             earlier_usage: ProcessUsage::default(),
             starting_until: None,
@@ -177,6 +186,9 @@ impl Watch {
         self.hold_caches()?;
         if self.outcome.is_none() {
             self.isolate().and_then(|()| self.fetch_all())?;
+        }
+        if self.outcome.is_none() {
+            self.build_environment()?;
         }
         if self.outcome.is_none() {
             let written = self.write_hostfile();
@@ -314,7 +326,8 @@ impl Watch {
         let (reader, writer) =
             pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("cannot create a pipe: {e}"))?;
         let outputs = self.pipes.as_ref().ok_or("its outputs are closed")?.writers();
-        let plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
+        let mut plan = Plan::new(&self.launch, self.user.clone(), &self.members, outputs, writer)?;
+        plan.stdout = self.answer.as_ref().map_or(plan.stdout, AsFd::as_fd);
         self.main = Some(start(&plan, &self.launch).map_err(|e| format!("cannot fork: {e}"))?);
         self.has_children = true;
         Ok(reader)

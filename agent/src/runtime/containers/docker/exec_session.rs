@@ -32,7 +32,9 @@ impl Daemon {
     ) -> Result<i32, DockerError> {
         let name = self.docker_id(id).await?;
         match action {
-            Action::ListProcesses(_) => Err(refused("list its processes", "the agent does that")),
+            Action::ListProcesses(_) | Action::Connect(_) => {
+                Err(refused("look into it", "the agent does that"))
+            }
             Action::Command(command) | Action::Debug(command) => {
                 self.attend(&name, command, None, caller).await
             }
