@@ -3,8 +3,8 @@
 use clap::Subcommand;
 
 use crate::{
-    agent, agents, allocator, completions, cp, doctor, down, events, exec, frameworks, gang,
-    inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
+    agent, agents, allocator, completions, cp, doctor, down, events, exec, forward, frameworks,
+    gang, inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
     owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate,
     slurm, spark, top, up, usage, wait, why, yarn,
 };
@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Exec(exec::ExecArgs),
     Processes(processes::ProcessesArgs),
     Cp(cp::CpArgs),
+    #[command(alias = "port-forward")]
+    Forward(forward::ForwardArgs),
     Wait(wait::WaitArgs),
     #[command(aliases = ["stop", "cancel"])]
     Kill(kill::KillArgs),

@@ -62,7 +62,7 @@ pub(crate) async fn exec(args: &ExecArgs, client: &Client) -> Result<u8, Failure
     }
 }
 
-/// The task and its framework. An active task of this name comes before a service.
+/// The task and its framework. An active task of this name comes before a service. A gang stands for its first task.
 pub(crate) async fn target(
     name: &str,
     framework: Option<&str>,
@@ -74,8 +74,14 @@ pub(crate) async fn target(
     }
     let own = job_client::find(client, name, None).await?;
     let is_one_or_array = |it: &Target| it.task.is_some() || it.job.kind() == JobKind::Array;
-    if own.is_some_and(|target| !target.state().is_final() && is_one_or_array(&target)) {
-        return job_client::task_ids(client, name, None).await;
+    match own.filter(|target| !target.state().is_final()) {
+        Some(target) if is_one_or_array(&target) => {
+            return job_client::task_ids(client, name, None).await;
+        }
+        Some(Target { job, .. }) if job.kind() == JobKind::Gang => {
+            return Ok((format!("{}-0", job.name), job.framework_id));
+        }
+        _ => {}
     }
     let found = task_lookup::find(client, name, "", Duration::ZERO).await?;
     if found.is_some_and(|found| found.end().is_none()) {

@@ -1,4 +1,4 @@
-//! A call of `Exec`, for `headroom exec` and `headroom cp`.
+//! A call of `Exec`, for `headroom exec`, `cp` and `forward`.
 
 use std::io::{self, Write};
 
@@ -31,6 +31,12 @@ impl Absent {
     pub(crate) fn is_cause_of(failure: &Failure) -> bool {
         matches!(failure, Failure::Io { source, .. } if source.get_ref().is_some_and(|it| it.is::<Self>()))
     }
+}
+
+pub(crate) enum Piece {
+    Stdout(Vec<u8>),
+    Stderr(Vec<u8>),
+    ExitCode(u8),
 }
 
 pub(crate) struct ExecStream {
@@ -88,28 +94,39 @@ impl ExecStream {
         self.input.clone()
     }
 
+    /// Nothing follows an exit code.
+    pub(crate) async fn next(&mut self) -> Result<Piece, Failure> {
+        let failed = |message: String| Failure::Call { action: ACTION, message };
+        let broken =
+            || failed("the connection to its node broke, which has killed the command".into());
+        loop {
+            let message = self.output.message().await.ok().flatten().ok_or_else(broken)?;
+            return match message.output {
+                Some(Output::Stdout(data)) => Ok(Piece::Stdout(data)),
+                Some(Output::Stderr(data)) => Ok(Piece::Stderr(data)),
+                Some(Output::ExitCode(code)) => {
+                    Ok(Piece::ExitCode(code.try_into().unwrap_or(exit::RUN_FAILED)))
+                }
+                Some(Output::Error(text)) if message.is_not_found => {
+                    Err(Absent(text).into_failure("cannot copy that"))
+                }
+                Some(Output::Error(message)) => Err(failed(message)),
+                Some(Output::Ticket(_)) | None => continue,
+            };
+        }
+    }
+
     /// Copies both outputs, and returns the exit code.
     pub(crate) async fn finish(
         mut self,
         mut out: impl Write,
         mut errors: impl Write,
     ) -> Result<u8, Failure> {
-        let failed = |message: String| Failure::Call { action: ACTION, message };
-        let broken =
-            || failed("the connection to its node broke, which has killed the command".into());
         loop {
-            let message = self.output.message().await.ok().flatten().ok_or_else(broken)?;
-            let written = match message.output {
-                Some(Output::Stdout(data)) => out.write_all(&data).and_then(|()| out.flush()),
-                Some(Output::Stderr(data)) => errors.write_all(&data),
-                Some(Output::ExitCode(code)) => {
-                    return Ok(code.try_into().unwrap_or(exit::RUN_FAILED));
-                }
-                Some(Output::Error(text)) if message.is_not_found => {
-                    return Err(Absent(text).into_failure("cannot copy that"));
-                }
-                Some(Output::Error(message)) => return Err(failed(message)),
-                Some(Output::Ticket(_)) | None => Ok(()),
+            let written = match self.next().await? {
+                Piece::Stdout(data) => out.write_all(&data).and_then(|()| out.flush()),
+                Piece::Stderr(data) => errors.write_all(&data),
+                Piece::ExitCode(code) => return Ok(code),
             };
             written.map_err(|source| Failure::Io { action: "cannot write the output", source })?;
         }

@@ -23,6 +23,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("exec", "Run a command in a task"),
             ("processes", "List the processes of a task, and what they block on"),
             ("cp", "Copy files to or from a task"),
+            ("forward", "Reach a server in a task from this machine"),
             ("wait", "Wait for jobs, and return their exit code"),
             ("kill", "Cancel jobs, or kill tasks"),
             ("why", "Explain why a job waits or is slow, or a node gets no tasks"),

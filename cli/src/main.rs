@@ -22,6 +22,7 @@ mod exec_stream;
 mod exit;
 mod failure;
 mod foreign_files;
+mod forward;
 mod frameworks;
 mod gang;
 mod help;
@@ -290,6 +291,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Processes(args) => processes::processes(args, &client, output).await?,
         Command::Exec(args) => return exec::exec(args, &client).await,
         Command::Cp(args) => cp::cp(args, &client).await?,
+        Command::Forward(args) => forward::forward(args, &client, output).await?,
         Command::Kill(args) => kill::kill(args, &client, output).await?,
         Command::Queue(args) => queue::queue(args, &client, output).await?,
         Command::Usage(args) => usage::usage(args, &client, output).await?,

@@ -13,6 +13,7 @@ mod missing_files;
 pub(crate) mod plan;
 mod queued;
 mod repetition;
+mod requirements;
 mod rows;
 mod unread_input;
 mod virtual_env;
@@ -69,6 +70,9 @@ pub(crate) async fn start(
     let client = retry::connect(address, args.timeout, output).await?;
     plan.choose_user(args, &client).await?;
     plan.sweep.only_guaranteed = !args.revocable && lent_default::choice().is_some();
+    if args.requirements.is_some() {
+        requirements::check_allocator(&client).await?;
+    }
     if args.here {
         here::stay(&mut plan, &client).await?;
     }

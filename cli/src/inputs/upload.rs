@@ -117,6 +117,10 @@ impl Upload {
         path.starts_with(&self.name)
     }
 
+    pub(crate) fn is_file_at(&self, path: &str) -> bool {
+        self.folder.is_none() && self.name == path
+    }
+
     /// This machine's copy of the regular file that the task finds at this path, relative to its sandbox.
     pub(crate) fn open_at(&self, path: &Path) -> Option<File> {
         let path = path.strip_prefix(".").unwrap_or(path);
@@ -147,7 +151,7 @@ impl Upload {
         File::open(&self.source)
     }
 
-    fn named(path: &Path, name: String) -> io::Result<Upload> {
+    pub(crate) fn named(path: &Path, name: String) -> io::Result<Upload> {
         let found = fs::metadata(path)?;
         if found.is_dir() {
             return Upload::of_folder(&Folder::whole(path, name.as_ref())?);

@@ -206,6 +206,11 @@ pub(crate) struct TaskArgs {
     /// Upload this directory, except what .gitignore excludes, and run in it; further ones become its subdirectories
     #[arg(long = "dir", value_name = "DIR", conflicts_with = "here", help_heading = FILES)]
     pub(super) folders: Vec<PathBuf>,
+    /// Run in a Python environment with the packages of this requirements.txt, uv.lock or pyproject.toml
+    ///
+    /// Each node builds it once for you, with uv. The node or the image needs Python 3.8 or later.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["here", "image"], help_heading = FILES)]
+    pub(super) requirements: Option<PathBuf>,
     /// Read standard input to its end, and pass it to the task
     ///
     /// It is buffered in TMPDIR and sent as a file of up to 16 GiB. In a gang, each task reads all of it.

@@ -3,7 +3,7 @@
 use super::{
     architecture,
     args::{Mode, RunArgs, TaskArgs},
-    lines, repetition, rows, virtual_env,
+    lines, repetition, requirements, rows, virtual_env,
 };
 use crate::{
     amount::{self, Cpus, Memory},
@@ -149,7 +149,9 @@ impl Plan {
         let task_id = name.map_or_else(|| invent_name(named_after(args)), str::to_owned);
         let ports = args.ports.unwrap_or(args.docker.ports());
         args.docker.check(ports).map_err(Failure::Usage)?;
-        let (uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
+        let (mut uploads, omissions) = inputs::of_flags(&args.uploads, &args.folders)?;
+        let describe = |file| requirements::describe(file, args.folders.first(), &mut uploads);
+        let requirements = args.requirements.as_deref().map(describe).transpose()?;
         let (uploads, mut argv) = with_program(args, uploads)?;
         let mut constraints = args.constraints.clone();
         constraints.extend(
@@ -183,7 +185,8 @@ impl Plan {
             // The user of this command does not exist in an image.
             user: if in_docker { args.user.clone().unwrap_or_default() } else { user },
             uris: args.uris.iter().cloned().map(uri).collect(),
-            one_output: false,
+            requirements,
+            ..Command::default()
         };
         let is_named = |name: &&String| args.env.iter().any(|(named, _)| named == *name);
         let inherited =

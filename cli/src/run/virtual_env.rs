@@ -34,7 +34,10 @@ pub(super) fn uploaded_program(program: &str, uploads: &[Upload]) -> Option<Vec<
 
 /// What to do if the task may lack the environment that its program has here.
 pub(super) fn hint(args: &TaskArgs, uploads: &[Upload], exit_code: u8) -> Option<String> {
-    let program = args.command.first().filter(|_| !args.here && !args.is_in_image())?;
+    if args.here || args.is_in_image() || args.requirements.is_some() {
+        return None;
+    }
+    let program = args.command.first()?;
     let root = of_program(program)?;
     if uploaded_program(program, uploads).is_some() {
         let python =
@@ -50,6 +53,6 @@ pub(super) fn hint(args: &TaskArgs, uploads: &[Upload], exit_code: u8) -> Option
         .unwrap_or(&root)
         .display();
     Some(format!(
-        "{program} is from a virtual environment, which is not sent along; add --upload {shown}"
+        "{program} is from a virtual environment, which is not sent along; add --upload {shown}, or --requirements FILE"
     ))
 }
