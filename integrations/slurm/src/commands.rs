@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 mod common;
 pub(crate) mod sacct;
+pub(crate) mod salloc;
 pub(crate) mod sbatch;
 pub(crate) mod sbcast;
 pub(crate) mod scancel;

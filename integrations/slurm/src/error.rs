@@ -29,7 +29,7 @@ impl Error {
 
     /// Prints the error, and returns the exit code.
     pub(crate) fn report(&self, command: &str) -> u8 {
-        let submits = matches!(command, "sbatch" | "srun");
+        let submits = matches!(command, "salloc" | "sbatch" | "srun");
         let own = format!("{command}: error: ");
         let first = match (self, command) {
             (Self::Exit(code), _) => return *code,

@@ -12,7 +12,7 @@
 //! | `sbatch`, while nodes look for its marker | an empty hidden file stays in each probed directory |
 //! | a node that is away at the submission | the job never runs there |
 //! | the runner | the supervisor kills the script, and the job has failed |
-//! | `srun`, outside of a job, by SIGKILL | the watchdog of `headroom` cancels the job |
+//! | `salloc`, or `srun` outside of a job, by SIGKILL | the watchdog of `headroom` cancels the job |
 //! | the machine of that `srun` | the job goes on, and `scancel` cancels it |
 #![forbid(unsafe_code)]
 
@@ -23,6 +23,7 @@ mod environment;
 mod error;
 mod image;
 mod install;
+mod interactive;
 mod job;
 mod layout;
 mod limits;
@@ -40,15 +41,17 @@ pub use install::{InstallError, Installed, install};
 pub use syntax::values::parse_signal;
 
 use cluster::Cluster;
-use commands::{accounts, sacct, sbatch, sbcast, scancel, scontrol, seff, sinfo, squeue, srun};
+use commands::{
+    accounts, sacct, salloc, sbatch, sbcast, scancel, scontrol, seff, sinfo, squeue, srun,
+};
 use error::Error;
 use headroom_client::Allocators;
 use std::{ffi::OsString, pin::Pin};
 
 /// The names under which the `headroom` binary acts as Slurm.
-pub const COMMANDS: [&str; 12] = [
-    "sacct", "sacctmgr", "sbatch", "sbcast", "scancel", "scontrol", "seff", "sinfo", "squeue",
-    "srun", "sshare", "sstat",
+pub const COMMANDS: [&str; 13] = [
+    "sacct", "sacctmgr", "salloc", "sbatch", "sbcast", "scancel", "scontrol", "seff", "sinfo",
+    "squeue", "srun", "sshare", "sstat",
 ];
 
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
@@ -60,7 +63,7 @@ pub fn has_command(name: &str) -> bool {
 /// Whether this command submits a job that must not outlive it.
 #[must_use]
 pub fn owns_job(command: &str) -> bool {
-    command == "srun" && node::job_dir::JobDir::of_this_job().is_none()
+    command == "salloc" || command == "srun" && node::job_dir::JobDir::of_this_job().is_none()
 }
 
 /// Cancels the job that a command [owns](owns_job), if the command ends without having seen to that.
@@ -103,6 +106,7 @@ async fn dispatch(
     match command {
         "sacct" => sacct::run(arguments, cluster).await,
         "sacctmgr" | "sshare" => accounts::run(command, arguments),
+        "salloc" => salloc::run(arguments, cluster, watchdog).await,
         "sbatch" => sbatch::run(arguments, cluster).await,
         "sbcast" => sbcast::run(arguments),
         "scancel" => scancel::run(arguments, cluster).await,
@@ -113,6 +117,8 @@ async fn dispatch(
         "squeue" => squeue::run(arguments, cluster).await,
         "srun" => srun::run(arguments, cluster, watchdog).await,
         node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
+        node::ENTER => node::enter::run(arguments).await,
+        node::WRITE_FILE => node::job_dir::write_file(arguments),
         node::SIGNAL => node::job_dir::signal(arguments),
         node::LIST_STEPS => node::step_list::print_all(),
         node::SIGNAL_STEP => node::step_list::signal(arguments),

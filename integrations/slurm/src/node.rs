@@ -3,6 +3,7 @@
 mod connection;
 mod container;
 mod diagnosis;
+pub(crate) mod enter;
 mod environment;
 pub(crate) mod exec;
 mod fence;
@@ -27,7 +28,11 @@ pub(crate) const EXEC: &str = "exec-task";
 pub(crate) const LIST_STEPS: &str = "list-steps";
 pub(crate) const SIGNAL_STEP: &str = "signal-step";
 pub(crate) const RECEIVE_FILE: &str = "receive-file";
-pub(crate) const COMMANDS: [&str; 9] = [
+pub(crate) const ENTER: &str = "enter-job";
+pub(crate) const WRITE_FILE: &str = "write-job-file";
+pub(crate) const COMMANDS: [&str; 11] = [
+    ENTER,
+    WRITE_FILE,
     RUN,
     RUN_ON_SEVERAL,
     RUN_WITH_LAYOUT,

@@ -389,7 +389,12 @@ fn framework(
     };
     let argv = node::command(runner, [spec.command.clone()]);
     let mut task = TaskInfo {
-        command: Some(Command { argv, environment, ..Command::default() }),
+        command: Some(Command {
+            argv,
+            environment,
+            exec_prefix: node::command(node::ENTER, []),
+            ..Command::default()
+        }),
         limit_memory_mib: Some(
             request.shape.memory.map_or(NO_LIMIT_MIB, |_| summary.memory_mib as f64),
         ),

@@ -4,13 +4,18 @@ use super::{common, variables};
 use crate::{
     Watchdog,
     cluster::{Cluster, first_rank, selector, task_id},
+    environment,
     error::{Error, note, print},
+    interactive,
     job::{Filter, Job, State},
-    node::{self, job_dir::JobDir, step},
+    node::{self, enter::Caller, job_dir::JobDir, step},
     request::{APPLIED, IGNORED, REFUSED, Request, refused},
     spec::{Bytes, JobSpec},
     submission,
-    syntax::options::{self, Operands, Options, Table},
+    syntax::{
+        job_id::JobId,
+        options::{self, Operands, Options, Table},
+    },
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{
@@ -23,8 +28,10 @@ use nix::sys::{
 };
 use std::{
     convert::Infallible,
+    env,
     ffi::OsString,
     io::{self, Read as _, Write},
+    os::unix::process::CommandExt as _,
     path::Path,
     time::Duration,
 };
@@ -37,9 +44,9 @@ use tokio::{
 const USAGE: &str = "srun [OPTIONS] PROGRAM [ARGUMENTS]";
 const OWN: Table = "
     label,l unbuffered,u kill-on-bad-exit,K? mpi= exact overlap whole cpu-bind,cpu_bind= jobid= preserve-env,E
-    external-launcher wait,W= relative,r=";
+    external-launcher wait,W= relative,r= pty";
 const OWN_REFUSED: Table =
-    "pty multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
+    "multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
 const POLL_MS: u64 = 100;
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -61,21 +68,76 @@ pub(crate) async fn run(
     {
         request.ignore("cpu-bind", binding);
     }
-    match job_dir {
-        Some(dir) => step::run(&dir, (arguments, &options), request).await,
-        None if options.has("jobid") => Err(Error::Usage(
-            "--jobid works only inside that job; `headroom exec` enters one".into(),
-        )),
-        None => run_job(arguments, &options, request, cluster, watchdog).await,
+    let named = options.get("jobid").map(JobId::parse).transpose()?;
+    let own = match named {
+        Some(id) => JobDir::of_job(id)?,
+        None => job_dir,
+    };
+    match (own, named, options.has("pty")) {
+        (Some(dir), _, false) => step::run(&dir, (arguments, &options), request).await,
+        (Some(_), _, true) => become_program(&options),
+        (None, Some(id), true) => {
+            check_first_node(&options)?;
+            let export = options.get("export").unwrap_or_default();
+            let caller = caller(options.get("chdir").unwrap_or_default(), export, false)?;
+            interactive::enter_running(cluster, id, &caller, &options.operands, true).await
+        }
+        (None, Some(id), false) => {
+            let argv = Vec::from_iter(["srun".into()].into_iter().chain(arguments.iter().cloned()));
+            // The `srun` on the node applies --chdir and --export.
+            interactive::enter_running(cluster, id, &caller("", "", true)?, &argv, false).await
+        }
+        (None, None, true) => run_with_terminal(&options, request, cluster, watchdog).await,
+        (None, None, false) => run_job(arguments, &options, request, cluster, watchdog).await,
     }
 }
 
-fn check(options: &Options) -> Result<(), Error> {
-    if options.has("pty") {
-        return Err(Error::Usage(
-            "Headroom does not support --pty; `headroom run -it -- bash` opens a shell".into(),
-        ));
+fn caller(chdir: &str, export: &str, is_step: bool) -> Result<Caller, Error> {
+    let here = env::current_dir().map_err(Error::io("cannot find this directory"))?;
+    let own = environment::without_parent_job(env::vars_os().collect());
+    let exported = environment::export(export, &own).into_iter();
+    Ok(Caller {
+        directory: Bytes::of(here.join(chdir).components().as_path()),
+        environment: exported.map(|(name, value)| (Bytes::of(name), Bytes::of(value))).collect(),
+        is_step,
+    })
+}
+
+fn check_first_node(options: &Options) -> Result<(), Error> {
+    match ["nodelist", "relative"].into_iter().find(|name| options.has(name)) {
+        Some(name) => Err(Error::Usage(format!(
+            "--pty cannot be combined with --{name} in a job that runs; `headroom ps` lists the task on each of its \
+             nodes, and `headroom exec -it TASK bash` enters one"
+        ))),
+        None => Ok(()),
     }
+}
+
+/// Inside a job, this process has the terminal already.
+fn become_program(options: &Options) -> Result<u8, Error> {
+    check_first_node(options)?;
+    let error =
+        std::process::Command::new(&options.operands[0]).args(&options.operands[1..]).exec();
+    Err(Error::io(format!("cannot execute {}", options.operands[0].display()))(error))
+}
+
+async fn run_with_terminal(
+    options: &Options,
+    request: Request,
+    cluster: &Cluster,
+    watchdog: Watchdog,
+) -> Result<u8, Error> {
+    let command = options.operands[0].to_string_lossy();
+    let job = interactive::submit(cluster, options, request, "srun", &command).await?;
+    let say = interactive::notes("srun", options);
+    let work = async {
+        interactive::await_start(cluster, &job, say).await?;
+        interactive::attend(cluster, &job, &options.operands, "srun").await
+    };
+    interactive::own(cluster, &job, watchdog, work).await
+}
+
+fn check(options: &Options) -> Result<(), Error> {
     if let Some((name, _)) = options.given.iter().find(|(name, _)| options::has(OWN_REFUSED, name))
     {
         return Err(refused(name));

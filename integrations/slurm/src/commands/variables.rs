@@ -1,4 +1,4 @@
-//! The environment variables that stand for options of `sbatch` and `srun`. They yield to the command line.
+//! The environment variables that stand for options of `salloc`, `sbatch` and `srun`. They yield to the command line.
 
 use crate::syntax::options::{self, Table};
 use std::env;
@@ -10,6 +10,10 @@ const SBATCH: &str = "
     job-name mem-bind mem-per-cpu mem-per-gpu network no-kill no-requeue open-mode output overcommit partition profile
     qos requeue reservation signal spread-job thread-spec threads-per-core use-min-nodes wait wait-all-nodes wckey
     SBATCH_ARRAY_INX=array SBATCH_MEM_PER_NODE=mem SBATCH_TIMELIMIT=time";
+/// The same with `SALLOC_OPTION`.
+const SALLOC: &str = "
+    account clusters constraint cpus-per-gpu exclusive gpus gpus-per-node gpus-per-task gres mem-per-cpu mem-per-gpu
+    overcommit partition qos reservation signal SALLOC_MEM_PER_NODE=mem SALLOC_TIMELIMIT=time";
 /// The same with `SLURM_OPTION`.
 const SRUN: &str = "
     bcast cpu-bind distribution epilog exact exclusive gpu-bind hint immediate mem-bind open-mode overcommit overlap
@@ -25,6 +29,10 @@ const SRUN_OUTSIDE_OF_JOBS: &str = "
 
 pub(super) fn of_sbatch(tables: &[Table]) -> Vec<(&'static str, String)> {
     read("SBATCH_", SBATCH, tables)
+}
+
+pub(super) fn of_salloc(tables: &[Table]) -> Vec<(&'static str, String)> {
+    read("SALLOC_", SALLOC, tables)
 }
 
 pub(super) fn of_srun(tables: &[Table], is_in_job: bool) -> Vec<(&'static str, String)> {

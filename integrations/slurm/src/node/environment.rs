@@ -1,13 +1,17 @@
 //! The variables of a job's script and steps that are known only on its nodes.
 
 use super::job_dir::{self, Allocation, JobDir};
-use crate::environment::Environment;
+use crate::{environment::Environment, error::Error, spec::Bytes};
 use headroom_proto::{
     images::IMAGE_VARIABLES,
     jobs::{JOB_ADDRESS_VARIABLE, RESTARTS_VARIABLE},
 };
-use nix::unistd::{AccessFlags, Gid, Uid, User, access};
+use nix::{
+    sys::stat::{Mode, umask},
+    unistd::{AccessFlags, Gid, Uid, User, access},
+};
 use std::{
+    collections::BTreeMap,
     env,
     ffi::{OsStr, OsString},
     os::unix::ffi::OsStrExt as _,
@@ -28,8 +32,33 @@ const OF_THE_NODE: [&str; 7] = [
     "HEADROOM_GPU_",
 ];
 
+/// Gives a command the variables, the umask and the directory of the job's script. `inherited`: the submitter's variables.
+/// Returns whether the node lacks the submitter's home.
+pub(super) async fn prepare(
+    command: &mut Command,
+    inherited: &BTreeMap<Bytes, Bytes>,
+    allocation: &Allocation,
+    dir: &JobDir,
+) -> Result<bool, Error> {
+    let spec = &allocation.spec;
+    let mut environment =
+        if spec.is_login { login_environment().await } else { Environment::new() };
+    environment.extend(inherited.iter().map(|(name, value)| (name.get(), value.get())));
+    let lacks_home = replace_unusable_paths(&mut environment);
+    if let Some(mask) = spec.umask {
+        umask(Mode::from_bits_truncate(mask));
+    }
+    command.env_clear().envs(complete(environment, allocation, dir));
+    env::set_current_dir(&spec.directory)
+        .map_err(Error::io(format!("cannot work in {}", spec.directory)))?;
+    if !spec.image_directory.is_empty() {
+        command.current_dir(&spec.image_directory);
+    }
+    Ok(lacks_home)
+}
+
 /// What the user's profile sets on this node, as far as that works.
-pub(super) async fn login_environment() -> Environment {
+async fn login_environment() -> Environment {
     let Ok(Some(user)) = User::from_uid(Uid::effective()) else { return Environment::new() };
     let name = OsString::from(&user.name);
     let basics = [
@@ -103,11 +132,7 @@ pub(super) fn localize(environment: &mut Environment, allocation: &Allocation, d
 }
 
 /// Adds the variables of this start.
-pub(super) fn complete(
-    mut environment: Environment,
-    allocation: &Allocation,
-    dir: &JobDir,
-) -> Environment {
+fn complete(mut environment: Environment, allocation: &Allocation, dir: &JobDir) -> Environment {
     let Allocation { number, index, nodes, user, spec, .. } = allocation;
     // As with Pyxis, the image's PATH and its other variables win over the submitter's.
     let of_image = env::var(IMAGE_VARIABLES).unwrap_or_default();

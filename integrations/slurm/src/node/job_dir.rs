@@ -138,6 +138,10 @@ impl JobDir {
         COMMANDS.iter().try_for_each(|name| symlink(&binary, bin.join(name))).map(|()| bin)
     }
 
+    pub(super) fn is_prepared(&self) -> bool {
+        self.0.join(BIN).join("srun").is_symlink()
+    }
+
     pub(crate) fn allocation(&self) -> Result<Allocation, Error> {
         let read = fs::read(self.0.join("allocation.json"))
             .and_then(|it| Ok(serde_json::from_slice(&it)?));
@@ -168,16 +172,29 @@ impl JobDir {
     }
 
     pub(super) fn unregister(&self, step: u32) {
-        // It is not locked any more, so it would be ignored.
         let _ = fs::remove_file(self.0.join(format!("steps/{step}")));
     }
 
+    fn step_files(&self) -> impl Iterator<Item = PathBuf> {
+        fs::read_dir(self.0.join("steps")).into_iter().flatten().flatten().map(|it| it.path())
+    }
+
     fn step_leaders(&self) -> impl Iterator<Item = Pid> {
-        fs::read_dir(self.0.join("steps"))
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flat_map(|entry| leaders(entry.path()))
+        self.step_files().flat_map(leaders)
+    }
+
+    /// Kills the tasks of each `srun` that has died without doing so.
+    pub(super) fn kill_abandoned_steps(&self) {
+        for path in self.step_files() {
+            let Ok(file) = File::open(&path) else { continue };
+            // An `srun` locks its file before it writes, and removes it before it unlocks.
+            let text = io::read_to_string(&file).unwrap_or_default();
+            if !text.is_empty() && file.try_lock_shared().is_ok() && fs::remove_file(path).is_ok() {
+                for leader in parse_pids(&text) {
+                    let _ = killpg(leader, Signal::SIGKILL);
+                }
+            }
+        }
     }
 
     pub(super) fn has_steps(&self) -> bool {
@@ -298,11 +315,12 @@ pub(super) fn read_if_locked(path: PathBuf) -> String {
 }
 
 fn leaders(path: PathBuf) -> Vec<Pid> {
-    read_if_locked(path)
-        .lines()
-        .filter_map(|line| line.parse().ok().filter(|pid| *pid > 1))
-        .map(Pid::from_raw)
-        .collect()
+    parse_pids(&read_if_locked(path))
+}
+
+fn parse_pids(text: &str) -> Vec<Pid> {
+    let pids = text.lines().filter_map(|line| line.parse().ok());
+    pids.filter(|pid| *pid > 1).map(Pid::from_raw).collect()
 }
 
 /// For `scancel --signal`. The arguments are a signal and a [`Target`].
@@ -322,4 +340,13 @@ pub(crate) fn feed_stdin() -> Result<u8, Error> {
     pipe.and_then(|mut pipe| io::copy(&mut io::stdin(), &mut pipe))
         .map(|_| 0)
         .map_err(Error::io("cannot copy"))
+}
+
+/// Copies this process's input to the file of the job's directory that the argument names.
+pub(crate) fn write_file(arguments: &[OsString]) -> Result<u8, Error> {
+    let [name] = arguments else { return Err(Error::Usage("needs the name of a file".into())) };
+    let file = File::create(JobDir::in_sandbox()?.0.join(name));
+    file.and_then(|mut file| io::copy(&mut io::stdin(), &mut file))
+        .map(|_| 0)
+        .map_err(Error::io("cannot write to the sandbox"))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     diagnosis,
-    environment::{complete, login_environment, replace_unusable_paths},
+    environment::prepare,
     exec::{self, die_by},
     fence::{self, Fence},
     files::{self, Outputs},
@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     cluster::login,
-    environment::Environment,
     error::{Error, note},
     spec::{self, Bytes, JobSpec},
     syntax::time,
@@ -108,19 +107,7 @@ pub(crate) async fn run() -> Result<u8, Error> {
         "headroom: cannot start the job's script, or the interpreter behind #!",
     );
     command.args(spec.arguments.iter().map(Bytes::get)).process_group(0);
-    let mut environment =
-        if spec.is_login { login_environment().await } else { Environment::new() };
-    environment.extend(inherited.iter().map(|(name, value)| (name.get(), value.get())));
-    let lacks_home = replace_unusable_paths(&mut environment);
-    if let Some(mask) = spec.umask {
-        umask(Mode::from_bits_truncate(mask));
-    }
-    command.env_clear().envs(complete(environment, &allocation, &dir));
-    env::set_current_dir(&spec.directory)
-        .map_err(Error::io(format!("cannot work in {}", spec.directory)))?;
-    if !spec.image_directory.is_empty() {
-        command.current_dir(&spec.image_directory);
-    }
+    let lacks_home = prepare(&mut command, &inherited, &allocation, &dir).await?;
     let errors = match connect(&mut command, &allocation, &dir).await {
         Ok(errors) => errors,
         Err(error) => {
@@ -273,6 +260,7 @@ async fn supervise(
             () = sleep(SIGTERM_SPREAD), if awaits_sigterm => awaits_sigterm = false,
             () = sleep(limit.tick()), if !awaits_sigterm => {}
         }
+        dir.kill_abandoned_steps();
         // A shell dies by SIGTERM at once, but its steps have their grace period too.
         let has_sent_sigterm = limit.has_expired() || is_requeued;
         let is_in_grace = (has_sent_sigterm

@@ -1,0 +1,47 @@
+//! `salloc`: a job with a shell on its first node.
+
+use super::{common, variables};
+use crate::{
+    Watchdog,
+    cluster::Cluster,
+    error::Error,
+    interactive,
+    request::{APPLIED, IGNORED, REFUSED, Request, refused},
+    syntax::options::{Operands, Table},
+};
+use std::ffi::OsString;
+
+const USAGE: &str = "salloc [OPTIONS] [COMMAND [ARGUMENTS]]";
+const OWN: Table = "no-shell";
+const OWN_IGNORED: Table = "bell no-bell kill-command,K?";
+const OWN_REFUSED: [&str; 2] = ["x11", "immediate"];
+
+pub(crate) async fn run(
+    arguments: &[OsString],
+    cluster: &Cluster,
+    watchdog: Watchdog,
+) -> Result<u8, Error> {
+    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_IGNORED, "x11? immediate,I?"];
+    let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
+    options.given.splice(..0, variables::of_salloc(&tables));
+    if let Some(name) = OWN_REFUSED.into_iter().find(|name| options.has(name)) {
+        return Err(refused(name));
+    }
+    let say = interactive::notes("salloc", &options);
+    let named = options.operands.first().map_or("interactive".into(), |it| it.to_string_lossy());
+    let request = Request::of(&options)?;
+    let job = interactive::submit(cluster, &options, request, "salloc", &named).await?;
+    let work = async {
+        interactive::await_start(cluster, &job, say).await?;
+        say(&format!("Granted job allocation {}", job.number));
+        if options.has("no-shell") {
+            return Ok(0);
+        }
+        let shell = [interactive::shell()];
+        let argv = if options.operands.is_empty() { &shell[..] } else { &options.operands };
+        let code = interactive::attend(cluster, &job, argv, "salloc").await?;
+        say(&format!("Relinquishing job allocation {}", job.number));
+        Ok(code)
+    };
+    interactive::own(cluster, &job, watchdog, work).await
+}

@@ -1,0 +1,238 @@
+//! Commands with a terminal, and commands in a job that runs already. They go over the channel of `headroom exec`.
+//!
+//! The script of an interactive job only waits. So the job lasts as long as the command that has submitted it.
+
+use crate::{
+    Watchdog,
+    cluster::{Cluster, first_rank, selector, task_id},
+    error::{Error, note},
+    job::{Filter, Job, State},
+    node::{
+        self,
+        enter::{self, Caller},
+        job_dir::Target,
+    },
+    request::Request,
+    spec::{Bytes, JobSpec},
+    submission,
+    syntax::{job_id::JobId, options::Options, time},
+};
+use headroom_client::exit_code;
+use headroom_proto::v1::{
+    CancelJobRequest, JobRecord, TaskState, WaitJobRequest, exec_input::Input,
+};
+use nix::sys::signal::Signal;
+use std::{
+    env,
+    ffi::OsString,
+    io::{self, IsTerminal as _},
+    os::unix::process::CommandExt as _,
+    process,
+    time::Duration,
+};
+use tokio::{
+    process::Command,
+    signal::unix::{SignalKind, signal},
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+const WAITING_SCRIPT: &str = r#"#!/bin/sh
+trap 'read code < "$HEADROOM_SLURM_DIR/exit-code"; exit $code' USR1
+while :; do sleep 86400 & wait $!; done
+"#;
+const EXIT_CODE_FILE: &str = "exit-code";
+const CANNOT_EXEC: &str = "cannot run `headroom exec`";
+const PAUSE: Duration = Duration::from_millis(100);
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+/// For a job whose script was told to exit.
+const EXIT_TIMEOUT_MS: u64 = 5_000;
+
+/// Prints a note of the command `name`, unless that has `--quiet`.
+pub(crate) fn notes(name: &str, options: &Options) -> impl Fn(&str) + Copy {
+    move |text| {
+        if !options.has("quiet") {
+            note(&format!("{name}: {text}"));
+        }
+    }
+}
+
+/// Submits a job that waits for commands. `command`: the one that users see.
+pub(crate) async fn submit(
+    cluster: &Cluster,
+    options: &Options,
+    mut request: Request,
+    name: &str,
+    command: &str,
+) -> Result<JobRecord, Error> {
+    let spec = JobSpec {
+        script: Some(Bytes::of(WAITING_SCRIPT)),
+        command: command.to_owned(),
+        // Only a job that is one step has no such file.
+        stdout: "/dev/null".to_owned(),
+        ..JobSpec::default()
+    };
+    request.no_requeue = true;
+    let default_name = command.rsplit('/').next().unwrap_or(command);
+    let spec = submission::describe(options, &request, default_name, spec)?;
+    let job = submission::submit(cluster, options, &mut request, spec).await?;
+    if !options.has("quiet")
+        && let Some(line) = request.warning_line(name)
+    {
+        note(&line);
+    }
+    Ok(job)
+}
+
+/// Waits until the job runs. `say` gets the notes for its user.
+pub(crate) async fn await_start(
+    cluster: &Cluster,
+    job: &JobRecord,
+    say: impl Fn(&str),
+) -> Result<(), Error> {
+    let wait = WaitJobRequest { job: Some(selector(job, first_rank(job))), timeout_ms: Some(0) };
+    let began = Instant::now();
+    let mut has_said = false;
+    loop {
+        let found = cluster
+            .call_for_ever(async |client| client.jobs().wait_job(wait.clone()).await)
+            .await?;
+        let attempt = found.task.and_then(|mut task| task.attempts.pop());
+        if attempt.is_some_and(|it| it.state() == TaskState::Running) {
+            if has_said {
+                say(&format!("job {} has been allocated resources", job.number));
+            }
+            return Ok(());
+        }
+        if let Some(why) = explain_end(cluster, found.job).await? {
+            return Err(Error::Failed(why));
+        }
+        if !has_said && began.elapsed() > QUIET_WAIT {
+            has_said = true;
+            say(&format!("job {} queued and waiting for resources", job.number));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// `None`: the job has not finished.
+async fn explain_end(cluster: &Cluster, job: Option<JobRecord>) -> Result<Option<String>, Error> {
+    let Some(job) = job.filter(|job| job.state().is_final()).and_then(Job::of) else {
+        return Ok(None);
+    };
+    let number = job.record.number;
+    let row = Filter::default().rows(cluster, vec![job]).await?.pop().ok_or(Error::UnknownJob)?;
+    let message = row.attempt.map(|it| it.message).unwrap_or_default();
+    let text = format!("job {number} is {}; {message}", row.state.long());
+    Ok(Some(text.trim_end_matches([';', ' ']).to_owned()))
+}
+
+/// Does `work` for a job that is cancelled if that fails, or if this command is interrupted or killed.
+pub(crate) async fn own(
+    cluster: &Cluster,
+    job: &JobRecord,
+    watchdog: Watchdog,
+    work: impl Future<Output = Result<u8, Error>>,
+) -> Result<u8, Error> {
+    (watchdog.watch)(job.number, job.submitted_ms);
+    let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut hangup = listen(SignalKind::hangup())?;
+    let stopped = |signal: Signal| Err(Error::Exit(exit_code::of_signal(signal as i32)));
+    let done = tokio::select! {
+        done = work => done,
+        _ = interrupt.recv() => stopped(Signal::SIGINT),
+        _ = terminate.recv() => stopped(Signal::SIGTERM),
+        _ = hangup.recv() => stopped(Signal::SIGHUP),
+    };
+    let cancel = CancelJobRequest { job: Some(selector(job, None)), ..CancelJobRequest::default() };
+    let cancel = cluster.call(async |client| client.jobs().cancel_job(cancel.clone()).await);
+    if done.is_ok() || !matches!(cancel.await, Err(Error::Unreachable(_))) {
+        (watchdog.dismiss)();
+    }
+    done
+}
+
+/// Runs the command of a job of [`submit`], and has the job finish with it.
+pub(crate) async fn attend(
+    cluster: &Cluster,
+    job: &JobRecord,
+    argv: &[OsString],
+    name: &str,
+) -> Result<u8, Error> {
+    let task = task_id(job, None, 0);
+    let command = exec_command(job, &task, io::stdin().is_terminal());
+    let status = Command::from(command).args(argv).kill_on_drop(true).status().await;
+    let code = status.map_err(Error::io(CANNOT_EXEC))?.code().map_or(1, exit_code::of_exit);
+    let is_told = finish(cluster, job, &task, code).await.is_ok();
+    let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(EXIT_TIMEOUT_MS) };
+    let found = cluster.call(async |client| client.jobs().wait_job(wait.clone()).await).await?;
+    let why = explain_end(cluster, found.job).await?.ok_or(Error::Exit(code))?;
+    if !is_told {
+        note(&format!("{name}: {why}"));
+    }
+    Ok(code)
+}
+
+async fn finish(cluster: &Cluster, job: &JobRecord, task: &str, code: u8) -> Result<(), Error> {
+    write_file(cluster, job, task, EXIT_CODE_FILE, format!("{code}\n").into()).await?;
+    let signal = [Signal::SIGUSR1.to_string(), Target::Batch.word().to_owned()];
+    let command = node::command(node::SIGNAL, signal);
+    cluster.exec(job, task.to_owned(), command, mpsc::channel(1).1).await.map(drop)
+}
+
+/// Becomes a command on the first node of a job that runs. Returns only if that fails.
+pub(crate) async fn enter_running(
+    cluster: &Cluster,
+    id: JobId,
+    caller: &Caller,
+    argv: &[OsString],
+    has_terminal: bool,
+) -> Result<u8, Error> {
+    let filter = Filter { ids: cluster.resolve(vec![id]).await?, ..Filter::default() };
+    let rows = filter.rows(cluster, filter.jobs(cluster.jobs_by_id(&filter.ids).await?)).await?;
+    let row = rows.iter().find(|row| filter.ids.contains(&row.id())).ok_or(Error::UnknownJob)?;
+    if row.state != State::Running {
+        return Err(Error::Failed(format!("job {id} is {}, not RUNNING", row.state.long())));
+    }
+    let job = &row.job.record;
+    let task = task_id(job, row.index, 0);
+    // As arguments, the variables would be in the node's list of processes.
+    let file = format!("caller-{}-{}", time::now_ms(), process::id());
+    let content = serde_json::to_vec(caller).unwrap_or_default();
+    write_file(cluster, job, &task, &file, content).await?;
+    let mut command = exec_command(job, &task, has_terminal && io::stdin().is_terminal());
+    Err(Error::io(CANNOT_EXEC)(command.args([enter::CALLER_FLAG, &file]).args(argv).exec()))
+}
+
+/// Into the job's directory on that task's node.
+async fn write_file(
+    cluster: &Cluster,
+    job: &JobRecord,
+    task: &str,
+    name: &str,
+    content: Vec<u8>,
+) -> Result<(), Error> {
+    let (sender, input) = mpsc::channel(2);
+    for piece in [Input::Data(content), Input::Closed(true)] {
+        let _ = sender.try_send(piece);
+    }
+    let command = node::command(node::WRITE_FILE, [name.to_owned()]);
+    cluster.exec(job, task.to_owned(), command, input).await.map(drop)
+}
+
+/// It lacks the user's command.
+fn exec_command(job: &JobRecord, task: &str, has_terminal: bool) -> process::Command {
+    let mut command = process::Command::new("/proc/self/exe");
+    command.arg0("headroom").args(["exec", if has_terminal { "-it" } else { "-i" }]);
+    command
+        .args(["--framework", &job.framework_id, task, "--"])
+        .args(node::command(node::ENTER, []));
+    command
+}
+
+/// The user's.
+pub(crate) fn shell() -> OsString {
+    env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into())
+}
