@@ -1,5 +1,7 @@
 """Runs jobs and Python functions on a Headroom cluster."""
 
+from ._attach import attach
+from ._calls import CallFuture
 from ._client import Client
 from ._errors import ApiError, HeadroomError, IncompleteResults, JobFailed, RemoteTraceback, Unreachable
 from ._executor import Executor
@@ -9,6 +11,7 @@ from ._sign_in import sign_in
 
 __all__ = [
     "ApiError",
+    "CallFuture",
     "Client",
     "Executor",
     "HeadroomError",
@@ -18,5 +21,6 @@ __all__ = [
     "Options",
     "RemoteTraceback",
     "Unreachable",
+    "attach",
     "sign_in",
 ]

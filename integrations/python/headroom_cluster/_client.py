@@ -4,24 +4,34 @@ import os
 import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
 from typing import IO
 from urllib.parse import quote
 
 from . import _glob, _sign_in
-from ._errors import HeadroomError
+from ._errors import HeadroomError, Unreachable
 from ._http import Json
 from ._inputs import Inputs, send
 from ._job import Job
 from ._options import Options
 
 
+@dataclass(frozen=True)
+class Pool:
+    """What the job of an `Executor` has besides its options."""
+
+    away_s: float
+    requirements: Json
+
+
 class Client:
     """A cluster, as one person or token. Several threads may use it.
 
     `token` is the secret of `headroom token create`, and `ca` the file of `headroom ca`. What is left out comes from
-    HEADROOM_ADDRESS, HEADROOM_CREDENTIAL and HEADROOM_CA, or else from `sign_in`.
+    HEADROOM_ADDRESS, HEADROOM_CREDENTIAL and HEADROOM_CA, or else from `sign_in`, from `headroom join` or from the job
+    that this process runs in.
     """
 
     def __init__(
@@ -29,7 +39,13 @@ class Client:
     ) -> None:
         self._transport = _sign_in.connect(address, token, ca)
         # This finds the leader, and a wrong token, before any file is sent.
-        self._transport.json("GET", "/v1/jobs", {"page_size": 1})
+        try:
+            self._transport.json("GET", "/v1/jobs", {"page_size": 1})
+        except Unreachable as error:
+            if address or self._transport.addresses != _sign_in.THIS_MACHINE:
+                raise
+            advice = "if the cluster is elsewhere, sign in with `python -m headroom_cluster sign-in`"
+            raise Unreachable(f"{error}; {advice}") from None
 
     def job(self, name_or_number: str | int) -> Job:
         """A job that was submitted earlier, by any client."""
@@ -62,7 +78,7 @@ class Client:
         outputs = [outputs] if isinstance(outputs, str) else list(outputs)
         if array is not None and array < 1:
             raise ValueError(f"an array needs at least one task, not {array}")
-        with closing(self._snapshot(options)) as inputs:
+        with closing(Inputs(self._transport, options)) as inputs:
             return self._submit(
                 command, options, inputs, name=name, outputs=outputs, files=files, array=array, checkpoint=checkpoint
             )
@@ -81,9 +97,6 @@ class Client:
     def _grows_lent_tasks(self) -> bool:
         return self._cluster_has("grows_lent_tasks")
 
-    def _snapshot(self, options: Options) -> Inputs:
-        return Inputs(self._transport, options)
-
     def _submit(
         self,
         command: str | Sequence[str],
@@ -95,7 +108,12 @@ class Client:
         array: int | None,
         name: str | None = None,
         checkpoint: str | None = None,
+        pool: Pool | None = None,
     ) -> Job:
+        if inputs.requirements and not pool and not self._cluster_has("has_pools"):
+            raise HeadroomError("Options.requirements needs an allocator of 0.13 or later")
+        if isinstance(command, str) and options.no_entrypoint is False:
+            command = ["/bin/sh", "-c", command]
         uris = inputs.uris()
         for path, file in (files or {}).items():
             uris.append({"value": send(self._transport, file), "output_file": path, "extract": False})
@@ -107,7 +125,9 @@ class Client:
         program = {"shell": command} if isinstance(command, str) else {"argv": list(command)}
         task: Json = {"command": {**program, "environment": dict(options.env), "uris": uris}}
         if options.image:
-            task["container"] = {"image": inputs.image()}
+            task["container"] = {"image": {**inputs.image(), "replaces_entrypoint": bool(options.no_entrypoint)}}
+        if inputs.requirements:
+            task["command"]["requirements"] = {"file": inputs.requirements, **(pool.requirements if pool else {})}
         if options.max_time_s:
             task["max_completion_ms"] = round(options.max_time_s * 1000)
         cpus = 1 if options.cpus is None else options.cpus
@@ -124,6 +144,10 @@ class Client:
             described.update(first_index=0, last_index=array - 1, max_running=options.max_running or 0)
         if checkpoint:
             described["checkpoint"] = {"directory": checkpoint}
+        job_description: Json = {"tasks": [described]}
+        if pool:
+            described["is_pool"] = True
+            job_description["lease_ms"] = round(min(pool.away_s, 3e9) * 1000)
         specification = {
             "name": name or f"python-{uuid.uuid4().hex[:10]}",
             "request_id": str(uuid.uuid4()),
@@ -131,11 +155,12 @@ class Client:
             "accepts_revocable": options.is_revocable(),
             "only_revocable": options.is_revocable(),
             "outputs": outputs,
-            "job": {"tasks": [described]},
+            "job": job_description,
         }
         request: Json = {"specification": specification}
         if options._is_guaranteed() and self._only_lends():
             request["only_guaranteed"] = True
         job = Job(self._transport, self._transport.json("POST", "/v1/jobs", body=request))
-        job._warn_if_impossible()
+        if not pool:
+            job._warn_if_impossible()
         return job

@@ -3,6 +3,7 @@
 import inspect
 import warnings
 from pathlib import Path
+from typing import Any
 
 
 class HeadroomError(Exception):
@@ -20,6 +21,9 @@ class ApiError(HeadroomError):
         super().__init__(message)
         self.status = status
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.status, str(self))
+
 
 class JobFailed(HeadroomError):
     """A job or task has failed or was cancelled. The exit code is that of `headroom wait`."""
@@ -27,6 +31,9 @@ class JobFailed(HeadroomError):
     def __init__(self, exit_code: int, message: str) -> None:
         super().__init__(message)
         self.exit_code = exit_code
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.exit_code, str(self))
 
 
 class IncompleteResults(HeadroomError):
@@ -36,6 +43,9 @@ class IncompleteResults(HeadroomError):
         super().__init__(message)
         self.fetched = fetched
         self.missing = missing
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (str(self), self.fetched, self.missing)
 
 
 class RemoteTraceback(Exception):
@@ -49,4 +59,8 @@ def warn(message: str) -> None:
     while frame and frame.f_globals.get("__name__", "").startswith("headroom_cluster."):
         frame = frame.f_back
         level += 1
-    warnings.warn(message, stacklevel=level)
+    if frame and frame.f_globals.get("__name__") == "threading":
+        # In a thread of this package, there is no such line.
+        warnings.warn_explicit(message, UserWarning, "headroom_cluster", 0)
+    else:
+        warnings.warn(message, stacklevel=level)

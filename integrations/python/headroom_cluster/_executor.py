@@ -1,99 +1,109 @@
-"""Runs Python functions as tasks, behind the interface of `concurrent.futures`."""
+"""Runs Python functions on the workers of one job, behind the interface of `concurrent.futures`."""
 
 import atexit
+import base64
 import concurrent.futures
-import dataclasses
 import functools
-import io
+import itertools
 import os
 import pickle
-import queue
-import sys
-import tarfile
-import tempfile
 import threading
 import time
-import zipfile
+import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future
-from contextlib import suppress
-from importlib import resources
-from pathlib import Path
-from typing import IO, Any, ParamSpec, TypeVar
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
 
-import cloudpickle
-
+from ._calls import Call, CallFuture, Calls
 from ._client import Client
-from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable, warn
-from ._inputs import Inputs
 from ._job import Job
 from ._options import Options
-from ._results import UploadDelayed
-from ._worker import RESULT, STANDARD_LIBRARY
+from ._pickling import IMMUTABLE, MAX_INLINE_BYTES, Builder, Packed, Packer, apply
+from ._reader import Outcome
+from ._spool import Spool
+from ._workers import DEFAULT_PYTHON, Workers
 
 P = ParamSpec("P")
 T = TypeVar("T")
-# The values of a chunk's calls, and the exception of the call after them.
-Outcome = tuple[list[Any], BaseException | None]
-Chunks = Sequence[Sequence[tuple[Any, ...]]]
 
-BUNDLE = ".headroom-calls.zip"
-# Each task starts an interpreter, so few are cheaper. Many spread better, and lose less to a preemption.
-TASKS_PER_SLOT = 4
-MIN_TASKS = 16
-MAX_TASKS = 1000
-# A node never lends all of its CPUs, so whole ones would leave a core idle. A lent task may use more than it requests.
-LENT_CPUS = 0.5
-# Further jobs run too, but their futures are completed only when a thread is free.
-MAX_THREADS = 32
+WEEK_S = 7 * 86400
+# A larger map puts several inputs into each entry of the queue.
+MAX_MAP_ENTRIES = 10_000
+CLOSE_TIMEOUT_S = 10
+
+# Each with the process that has made it, and not a fork of that.
+_unclosed: weakref.WeakKeyDictionary[Calls, int] = weakref.WeakKeyDictionary()
+
+
+@atexit.register
+def _close_all() -> None:
+    own = [calls for calls, pid in list(_unclosed.items()) if pid == os.getpid()]
+    for calls in own:
+        calls.close(cancels=True)
+    for calls in own:
+        calls.join(CLOSE_TIMEOUT_S)
 
 
 class Executor(concurrent.futures.Executor):
-    """Each `submit` is one job, and each `map` one array.
+    """A pool of workers, which start when there are calls and leave after a minute without.
 
-    A preempted task starts again, so a function may run more than once. `python` starts the interpreter on a node,
-    which must have the same minor version as this one: `["uv", "run", "python"]` takes the project's.
-    All calls get the files of `options` as they were at the first call.
+    Unless `options` say otherwise, they get the project of the working directory, with the packages of its `uv.lock` or
+    `requirements.txt`. All calls get the files as they were at the first one. A call starts again after a preemption,
+    so a function may run more than once.
+
+    `max_workers` is by default one for each CPU of the cluster. `python` starts the interpreter on a node, which must
+    have the same minor version as this one. `name` is the job's, for `attach`. `retry_on` has the exceptions that use
+    the `retries` of the options, as crashes do. With `output`, what the calls print appears here. The job is cancelled
+    when no process has followed it for `away_s` seconds.
     """
 
     def __init__(
-        self, options: Options | None = None, *, client: Client | None = None, python: Sequence[str] = ("python3",)
+        self,
+        options: Options | int | None = None,
+        *,
+        client: Client | None = None,
+        python: Sequence[str] = tuple(DEFAULT_PYTHON),
+        max_workers: int | None = None,
+        name: str | None = None,
+        retry_on: type[BaseException] | Sequence[type[BaseException]] = (),
+        output: bool = True,
+        away_s: float = WEEK_S,
     ) -> None:
-        self._client = client or Client()
-        self._options = options or Options()
-        is_lent = self._options.is_revocable() or (not self._options._is_guaranteed() and self._client._only_lends())
-        if self._options.cpus is None and is_lent:
-            self._options = dataclasses.replace(self._options, cpus=LENT_CPUS)
-        self._python = [python] if isinstance(python, str) else list(python)
-        self._lock = threading.Lock()
-        self._inputs: Inputs | None = None
-        self._directory: Path | None = None
-        self._live: dict[Job, deque[Future[Outcome]]] = {}
-        self._queue: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
-        self._threads: list[threading.Thread] = []
+        if isinstance(options, int):
+            max_workers = options
+            options = None
+        if not isinstance(options, Options | None):
+            raise TypeError(f"the first argument is Options(...) or a number of workers, not {options!r}")
+        if max_workers is not None and max_workers < 1:
+            raise ValueError("max_workers must be greater than 0")
+        if away_s < 60:
+            raise ValueError(f"away_s must be at least 60, not {away_s}")
+        options = options or Options()
+        python = [python] if isinstance(python, str) else python
+        self._workers = Workers(client or Client(), options, python=python, count=max_workers, name=name, away_s=away_s)
+        self._max_time_s = float(options.max_time_s or "inf")
+        self._retried = (retry_on,) if isinstance(retry_on, type) else tuple(retry_on)
+        self._prints_output = output
+        self._spool = Spool()
+        self._lock = threading.RLock()
+        self._calls: Calls | None = None
         self._is_shut_down = False
-        # Nobody could read the results of jobs that outlive this process.
-        atexit.register(self._cancel_all)
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Cancelling the future kills the task, also while it runs."""
-        job, (chunk,) = self._start(functools.partial(fn, *args, **kwargs), [[()]])
-        future: Future[T] = Future()
+    @property
+    def job(self) -> Job | None:
+        """`None` before the first call."""
+        return self._calls.job if self._calls else None
 
-        def complete(done: Future[Outcome]) -> None:
-            if done.cancelled():
-                future.cancel()
-            if future.set_running_or_notify_cancel():
-                values, error = done.result()
-                if error is None:
-                    future.set_result(values[0])
-                else:
-                    future.set_exception(error)
+    @property
+    def _max_workers(self) -> int:
+        """Dask reads this."""
+        return self._workers.count
 
-        future.add_done_callback(lambda _: self._cancel(job) if future.cancelled() else None)
-        chunk.add_done_callback(complete)
-        return future
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> CallFuture[T]:
+        """Cancelling the future kills the call, also while it runs."""
+        members = (fn, *args, *kwargs.values())
+        return self._submit_built(self._packer(), lambda share: [tuple(map(share, members))], tuple(kwargs))
 
     def map(
         self,
@@ -103,199 +113,104 @@ class Executor(concurrent.futures.Executor):
         chunksize: int | None = None,
         buffersize: int | None = None,
     ) -> Iterator[T]:
-        """Each task makes `chunksize` calls, which share their objects, as with `ProcessPoolExecutor`.
+        """`chunksize` calls share their objects, as with `ProcessPoolExecutor`.
 
-        By default the cluster's size decides, and each call has its own copies. `buffersize` has no effect.
+        It is not needed for speed. Without it, each call has its own copies. `buffersize` has no effect.
         """
         if chunksize is not None and chunksize < 1:
             raise ValueError(f"chunksize must be at least 1, not {chunksize}")
         deadline = None if timeout is None else time.monotonic() + timeout
-        calls = list(zip(*iterables, strict=False))
-        if not calls:
+        inputs = list(zip(*map(self._as_yielded, iterables), strict=False))
+        if not inputs:
             return iter(())
-        size = chunksize or -(-len(calls) // self._task_count())
-        split = [calls[at : at + size] for at in range(0, len(calls), size)]
-        job, chunks = self._start(fn, split, shares_objects=chunksize is not None)
-
-        def in_order() -> Iterator[T]:
-            try:
-                while chunks:
-                    values, error = chunks.popleft().result(deadline and deadline - time.monotonic())
-                    yield from values
-                    if error is not None:
-                        raise error
-            except BaseException:
-                self._cancel(job)
-                raise
-
-        return in_order()
+        packer = self._packer()
+        size = chunksize or -(-len(inputs) // MAX_MAP_ENTRIES)
+        # A function that is repeated in each entry would fill the queue.
+        function = packer.pack(fn, max_inline_bytes=max(MAX_INLINE_BYTES * size // len(inputs), 256))
+        calls = []
+        for first in range(0, len(inputs), size):
+            chunk = inputs[first : first + size]
+            is_together = chunksize or all(type(it) in IMMUTABLE for arguments in chunk for it in arguments)
+            parts = [packer.pack_members(_builder(part)) for part in ([chunk] if is_together else zip(chunk))]
+            last = first + len(chunk) - 1
+            subject = f"input {first} of the map" if first == last else f"one of the map's inputs {first} to {last}"
+            data, objects = self._describe(packer, function, parts, len(chunk), shares_objects=bool(chunksize))
+            calls.append(Call(data, objects, subject, is_single=False))
+        self._add(calls)
+        return _in_order(deque(call.future for call in calls), deadline)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         with self._lock:
             self._is_shut_down = True
-            if self._inputs:
-                self._inputs.close()
-        if cancel_futures:
-            self._cancel_all()
-        for _ in self._threads:
-            self._queue.put(None)
-        if wait:
-            for thread in self._threads:
-                thread.join()
-            atexit.unregister(self._cancel_all)
-
-    def _task_count(self) -> int:
-        slots = self._client.cpus() / (self._options.cpus or 1)
-        return min(max(round(TASKS_PER_SLOT * slots), MIN_TASKS), MAX_TASKS)
-
-    def _start(
-        self, function: Callable[..., Any], chunks: Chunks, *, shares_objects: bool = False
-    ) -> tuple[Job, deque[Future[Outcome]]]:
-        futures: deque[Future[Outcome]] = deque(Future() for _ in chunks)
-        with self._lock, tempfile.TemporaryFile() as bundle:
-            if self._is_shut_down:
-                raise RuntimeError("cannot schedule new futures after shutdown")
-            _write_bundle(bundle, function, chunks, shares_objects)
-            job = self._submit_bundle(bundle, len(chunks))
-            self._live[job] = futures.copy()
-            self._queue.put(job)
-            if len(self._threads) < min(len(self._live), MAX_THREADS):
-                self._threads.append(threading.Thread(target=self._collect_all, daemon=True))
-                self._threads[-1].start()
-        return job, futures
-
-    def _submit_bundle(self, bundle: IO[bytes], task_count: int) -> Job:
-        if self._inputs is None:
-            self._inputs = self._client._snapshot(self._options)
-            if self._options.directory is not None:
-                self._directory = Path(self._options.directory).resolve()
-        inputs = self._inputs
-        version = f"{sys.version_info.major}.{sys.version_info.minor}"
-        command = [*self._python, BUNDLE, version, *_import_order(self._directory)]
-
-        def submit() -> Job:
-            files = {BUNDLE: bundle}
-            return self._client._submit(command, self._options, inputs, outputs=[RESULT], files=files, array=task_count)
-
-        if inputs.is_sent():
-            try:
-                return submit()
-            except ApiError as error:
-                if error.status >= 500:
-                    raise
-            # The store drops files that no job has named for a while. Any other refusal comes again.
-            inputs.mark_unsent()
-        return submit()
-
-    def _collect_all(self) -> None:
-        while job := self._queue.get():
-            futures = self._live[job]
-            try:
-                self._collect(job, futures)
-            except Exception as error:
-                # Nothing is wrong with the job. Once it is not among the live ones, nothing cancels it.
-                del self._live[job]
-                for future in futures:
-                    _complete(future, ([], error))
-            else:
-                del self._live[job]
-
-    def _collect(self, job: Job, futures: deque[Future[Outcome]]) -> None:
-        for index in range(len(futures)):
-            values, error = _wait_for_outcome(job, index, futures[0])
-            _complete(futures.popleft(), (values, error))
-            if error is not None:
-                # The job stays, with its output.
-                self._cancel(job)
-                return
-        # Otherwise arguments and results would fill this user's part of the store.
-        with suppress(HeadroomError):
-            job.wait()
-            job.delete()
-
-    def _cancel(self, job: Job) -> None:
-        futures = self._live.get(job)
-        if futures is None:
+        if self._calls is None:
             return
-        for future in futures.copy():
-            future.cancel()
-        with suppress(HeadroomError):
-            job.cancel()
-
-    def _cancel_all(self) -> None:
-        for job in self._live.copy():
-            self._cancel(job)
-
-
-def _complete(future: Future[Outcome], outcome: Outcome) -> None:
-    if future.set_running_or_notify_cancel():
-        future.set_result(outcome)
-
-
-def _import_order(directory: Path | None) -> list[str]:
-    """The folders of the sandbox in the order of this process. They all come before the node's packages."""
-    library = Path(os.__file__).parent.resolve()
-    order = []
-    for path in (Path(entry).resolve() for entry in sys.path):
-        if path == library:
-            order.append(STANDARD_LIBRARY)
-        elif directory and path.is_relative_to(directory):
-            order.append(path.relative_to(directory).as_posix())
-    return list(dict.fromkeys([*order, STANDARD_LIBRARY, "."]))
-
-
-def _write_bundle(file: IO[bytes], function: Callable[..., Any], chunks: Chunks, shares_objects: bool) -> None:
-    with zipfile.ZipFile(file, "w") as bundle:
-        bundle.writestr("__main__.py", resources.files("headroom_cluster").joinpath("_worker.py").read_bytes())
-        # So the node needs no package, and has the same version of this one.
-        for source in resources.files(cloudpickle).iterdir():
-            if source.name.endswith(".py"):
-                bundle.writestr(f"cloudpickle/{source.name}", source.read_bytes())
-        bundle.writestr("function", cloudpickle.dumps(function))
-        for index, chunk in enumerate(chunks):
-            bundle.writestr(f"chunk-{index}", cloudpickle.dumps((shares_objects, chunk)))
-
-
-def _wait_for_outcome(job: Job, index: int, future: Future[Outcome]) -> Outcome:
-    """An error in the outcome is the task's. One that is raised is of this machine, or of the store."""
-    while not future.cancelled():
+        self._calls.close(cancels=cancel_futures)
         try:
-            return _read_outcome(job, index)
-        except JobFailed as error:
-            return [], error
-        except (Unreachable, UploadDelayed) as error:
-            warn(f"{error}; still waiting for {job.name}, which goes on")
-        except Exception as error:
-            warn(f"cannot read the results of {job.name}, which goes on until `headroom kill {job.name}`: {error}")
+            if wait:
+                self._calls.join(CLOSE_TIMEOUT_S)
+        except KeyboardInterrupt:
+            self._calls.close(cancels=True)
             raise
-    return [], concurrent.futures.CancelledError()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, frames: TracebackType | None
+    ) -> None:
+        self.shutdown(cancel_futures=isinstance(error, KeyboardInterrupt))
+
+    def _as_yielded(self, iterable: Iterable[Any]) -> Iterable[Any]:
+        """A generator may yield one object again and again, and change it in between."""
+        if isinstance(iterable, list | tuple | range | itertools.repeat):
+            return iterable
+        return (it if type(it) in IMMUTABLE else self._packer().pack(it) for it in iterable)
+
+    def _packer(self) -> Packer:
+        with self._lock:
+            self._check_open()
+            return Packer(self._spool, self._workers.inputs.directory)
+
+    def _check_open(self) -> None:
+        if self._is_shut_down:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+
+    def _submit_built(self, packer: Packer, build: Builder, names: tuple[str, ...] = ()) -> CallFuture[Any]:
+        """`build` makes a list of one tuple: a function and its arguments, the last of which have these names."""
+        function = packer.pack(functools.partial(apply, names))
+        call = Call(*self._describe(packer, function, [packer.pack_members(build)], 1), "the call", is_single=True)
+        self._add([call])
+        return call.future
+
+    def _describe(
+        self, packer: Packer, function: Packed, parts: list[Packed], count: int, *, shares_objects: bool = False
+    ) -> tuple[str, frozenset[Any]]:
+        """The time limit and the pickle that a worker gets, and the objects that those need."""
+        whole = packer.pack((function.reference, [it.reference for it in parts], shares_objects, self._retried))
+        data = f"{self._max_time_s * count:g} {base64.b64encode(pickle.dumps(whole.reference)).decode()}"
+        return data, whole.objects.union(function.objects, *(part.objects for part in parts))
+
+    def _add(self, calls: list[Call]) -> None:
+        with self._lock:
+            self._check_open()
+            while not (self._calls and self._calls.add(calls)):
+                self._calls = Calls(self._workers.start, prints_output=self._prints_output)
+                _unclosed[self._calls] = os.getpid()
+                weakref.finalize(self, self._calls.close).atexit = False
 
 
-def _read_outcome(job: Job, index: int) -> Outcome:
-    values: list[Any] = []
-    with tempfile.TemporaryFile() as file:
-        job.read_result(RESULT, file, index=index)
-        file.seek(0)
-        with tarfile.open(fileobj=file, mode="r:") as archive:
-            # The node's file system may have made it a sparse file.
-            result = archive.extractfile(RESULT) or io.BytesIO()
-            try:
-                for text, value in iter(lambda: pickle.load(result), None):
-                    if text is not None:
-                        return values, _remote_error(text, value)
-                    values.append(value)
-            except (EOFError, pickle.UnpicklingError):
-                return values, HeadroomError(f"the process of {job.name}-{index} has exited in the middle of a call")
-            except Exception as error:
-                # The function has returned what this process cannot load.
-                return values, error
-    return values, None
+def _builder(inputs: Sequence[tuple[Any, ...]]) -> Builder:
+    return lambda share: [tuple(map(share, arguments)) for arguments in inputs]
 
 
-def _remote_error(text: str, pickled: bytes) -> BaseException:
+def _in_order(futures: deque[CallFuture[Outcome]], deadline: float | None) -> Iterator[Any]:
     try:
-        error: BaseException = pickle.loads(pickled)
-    except Exception:
-        error = HeadroomError(f"the function has raised what cannot be pickled: {text.splitlines()[-1]}")
-    error.__cause__ = RemoteTraceback(f"\n{text}")
-    return error
+        while futures:
+            values, error = futures[0].result(deadline and deadline - time.monotonic())
+            futures.popleft()
+            # A value that was yielded is no longer referred to.
+            values.reverse()
+            while values:
+                yield values.pop()
+            if error is not None:
+                raise error
+    finally:
+        for future in futures:
+            future.cancel()

@@ -48,6 +48,23 @@ class Folder:
         notes = {"leaves out": left_out, "has links that lead out of it:": links}
         return [f"{what} {_list(paths)}" for what, paths in notes.items() if paths]
 
+    def drop_hidden(self) -> None:
+        """Such as `.env`, which often has secrets."""
+        self._paths = {path for path in self._paths if not any(map(_is_hidden, path.parts))}
+
+    def limit(self, max_bytes: int) -> list[str]:
+        """Drops the largest files until the rest has at most this size, and says which."""
+        sizes = {path: (self._root / path).lstat().st_size for path in self._paths if not (self._root / path).is_dir()}
+        excess = sum(sizes.values()) - max_bytes
+        dropped = []
+        for path in sorted(sizes, key=sizes.__getitem__, reverse=True):
+            if excess <= 0:
+                break
+            excess -= sizes[path]
+            self._paths.remove(path)
+            dropped.append(path.as_posix())
+        return [f"has more than {max_bytes >> 20} MiB, so it leaves out {_list(dropped)}"] if dropped else []
+
     def pack(self, name: Path, into: IO[bytes]) -> None:
         """`name` is its path in the sandbox."""
         if sum((self._root / path).lstat().st_size for path in self._paths) > MAX_INPUT_BYTES:
@@ -72,6 +89,10 @@ class Folder:
             if inner in self._paths or not inner.parts:
                 return Path(os.path.relpath(target, self._root / link.parent)).as_posix()
         return target
+
+
+def _is_hidden(name: str) -> bool:
+    return name.startswith(".") and name != ".python-version"
 
 
 def mode_for_node(mode: int) -> int:

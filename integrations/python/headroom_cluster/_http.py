@@ -3,11 +3,13 @@
 import http.client
 import io
 import json
+import os
 import shutil
 import ssl
 import time
-from collections.abc import Mapping
-from contextlib import closing
+import weakref
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import IO, Any
 from urllib.parse import urlencode, urlsplit
 
@@ -19,6 +21,9 @@ DEFAULT_PORT = 5050
 CONNECT_TIMEOUT_S = 5
 READ_TIMEOUT_S = 120
 RETRY_PAUSE_S = 0.25
+BLOCK_BYTES = 256 << 10
+MAX_IDLE_CONNECTIONS = 4
+MAX_IDLE_S = 5
 # A wrong address should be reported soon, but a running `map` should survive a reboot of the allocator.
 FIRST_CALL_TIMEOUT_S = 10
 LATER_CALL_TIMEOUT_S = 600
@@ -30,13 +35,28 @@ TEMPORARY_STATUSES = (307, 502, 503, 504)
 class Transport:
     """`addresses` are `HOST:PORT`, separated by commas. Several threads may call at once."""
 
-    def __init__(self, addresses: str, tls: ssl.SSLContext | None, token: str | None = None) -> None:
+    def __init__(
+        self,
+        addresses: str,
+        tls: ssl.SSLContext | None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        server_name: str | None = None,
+        also_temporary: Sequence[int] = (),
+    ) -> None:
+        """`server_name` is what the certificate has to name, if that is not the address."""
         if addresses.startswith("zk://"):
             raise HeadroomError("this client does not ask ZooKeeper; name the allocators as HOST:PORT,HOST:PORT")
+        self.addresses = addresses
         self._addresses = [address.strip().split("://")[-1].rstrip("/") for address in addresses.split(",")]
         self._leader = self._addresses[0]
         self._tls = tls
-        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self._server_name = server_name
+        self._temporary = (*TEMPORARY_STATUSES, *also_temporary)
+        self._headers = dict(headers or {})
+        # Each with its address and process, and since when it is idle.
+        self._idle: list[tuple[http.client.HTTPConnection, tuple[str, int], float]] = []
+        weakref.finalize(self, _close_all, self._idle)
         self._has_connected = False
 
     def json(self, method: str, path: str, query: Json | None = None, body: Json | IO[bytes] | None = None) -> Json:
@@ -70,7 +90,7 @@ class Transport:
                     self._has_connected = True
                     return headers
                 problem = _message(into) or f"it answers {status}"
-                if status not in TEMPORARY_STATUSES:
+                if status not in self._temporary:
                     raise ApiError(status, problem)
                 location = urlsplit(headers.get("location", "")).netloc
             failed_at = failed_at or time.monotonic()
@@ -97,7 +117,8 @@ class Transport:
         if body is not None:
             headers["Content-Length"] = str(body.seek(0, io.SEEK_END))
             body.seek(0)
-        with closing(self._connect(address)) as connection:
+        connection = self._take_idle(address) or self._connect(address)
+        try:
             try:
                 connection.request(method, target, body, headers)
             except (ConnectionError, ssl.SSLEOFError):
@@ -106,21 +127,48 @@ class Transport:
             answer = connection.getresponse()
             into.seek(0)
             into.truncate()
-            shutil.copyfileobj(answer, into)
+            shutil.copyfileobj(answer, into, BLOCK_BYTES)
             if answer.length:
                 raise http.client.IncompleteRead(b"", answer.length)
-            return answer.status, {name.lower(): value for name, value in answer.getheaders()}
+        except BaseException:
+            connection.close()
+            raise
+        if answer.status == 200 and not answer.will_close and len(self._idle) < MAX_IDLE_CONNECTIONS:
+            self._idle.append((connection, (address, os.getpid()), time.time()))
+        else:
+            connection.close()
+        return answer.status, {name.lower(): value for name, value in answer.getheaders()}
+
+    def _take_idle(self, address: str) -> http.client.HTTPConnection | None:
+        with suppress(IndexError):
+            while True:
+                connection, owner, since = self._idle.pop()
+                # The wall clock also runs while a laptop sleeps.
+                if owner == (address, os.getpid()) and 0 <= time.time() - since < MAX_IDLE_S:
+                    return connection
+                connection.close()
+        return None
 
     def _connect(self, address: str) -> http.client.HTTPConnection:
         parts = urlsplit(f"//{address}")
-        place = (parts.hostname or "", parts.port or DEFAULT_PORT)
-        if self._tls is None:
-            connection = http.client.HTTPConnection(*place, timeout=CONNECT_TIMEOUT_S)
-        else:
-            connection = http.client.HTTPSConnection(*place, timeout=CONNECT_TIMEOUT_S, context=self._tls)
+        host = parts.hostname or ""
+        connection = http.client.HTTPConnection(host, parts.port or DEFAULT_PORT, CONNECT_TIMEOUT_S, None, BLOCK_BYTES)
         connection.connect()
+        if self._tls:
+            connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self._server_name or host)
         connection.sock.settimeout(READ_TIMEOUT_S)
+        # It must never connect again by itself, which would be without TLS.
+        connection.auto_open = 0
         return connection
+
+
+def bearer(token: str | None) -> dict[str, str]:
+    return {"Authorization": f"Bearer {token}"} if token else {}
+
+
+def _close_all(idle: list[tuple[http.client.HTTPConnection, tuple[str, int], float]]) -> None:
+    for connection, _, _ in idle:
+        connection.close()
 
 
 def _message(body: IO[bytes]) -> str:

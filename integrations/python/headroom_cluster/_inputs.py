@@ -3,6 +3,7 @@
 import os
 import shutil
 import tempfile
+import weakref
 from contextlib import ExitStack
 from pathlib import Path
 from typing import IO
@@ -14,19 +15,25 @@ from ._http import Json, Transport
 from ._options import Options
 
 FOLDER_ARCHIVE = ".headroom-folder.tar"
+MAX_GUESSED_BYTES = 100 << 20
 ARCHIVE_ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.zst")
 
 
 class Inputs:
-    """A snapshot, which is sent once for any number of jobs."""
+    """A snapshot, which is sent once for any number of jobs. `is_guessed`: its user has not named the directory."""
 
-    def __init__(self, transport: Transport, options: Options) -> None:
+    def __init__(self, transport: Transport, options: Options, *, is_guessed: bool = False) -> None:
+        self.directory = None if options.directory is None else Path(options.directory).resolve()
+        # The path of that file in the sandbox.
+        self.requirements: str | None = None
+        self._is_guessed = is_guessed
         self._transport = transport
         self._image = options.image or ""
         self._image_archive: IO[bytes] | None = None
         self._files: list[tuple[IO[bytes], Json]] = []
         self._sent: dict[IO[bytes], str] = {}
         self._open_files = ExitStack()
+        weakref.finalize(self, self._open_files.close)
         try:
             self._read(options)
         except BaseException:
@@ -57,10 +64,16 @@ class Inputs:
 
     def _read(self, options: Options) -> None:
         uploads = _uploads(options)
+        if options.requirements:
+            self._add_requirements(Path(options.requirements), uploads)
         # Later files are unpacked over earlier ones.
         if options.directory is not None:
             folder = Folder(Path(options.directory), is_checkout=True)
-            for note in folder.combine_with(lambda path: any(map(path.is_relative_to, uploads))):
+            notes = folder.combine_with(lambda path: any(map(path.is_relative_to, uploads)))
+            if self._is_guessed:
+                folder.drop_hidden()
+                notes = folder.limit(MAX_GUESSED_BYTES)
+            for note in notes:
                 warn(f"the directory {options.directory} {note}; Options(upload=['PATH:PATH']) sends one")
             folder.pack(Path(), self._add({"output_file": FOLDER_ARCHIVE}))
         for name, source in uploads.items():
@@ -75,6 +88,18 @@ class Inputs:
                 raise HeadroomError(f"cannot send {source}: it is not a regular file")
         if self._image.startswith(".") or os.path.isabs(self._image) or self._image.endswith(ARCHIVE_ENDINGS):
             self._image_archive = self._open_files.enter_context(open(self._image, "rb"))
+
+    def _add_requirements(self, file: Path, uploads: dict[Path, Path]) -> None:
+        """It is also uploaded by itself, because Git may ignore it."""
+        if not file.is_file():
+            raise HeadroomError(f"Options.requirements names {file}, which is no file")
+        path = file.parent.resolve() / file.name
+        root = self.directory or Path.cwd().resolve()
+        name = path.relative_to(root) if path.is_relative_to(root) else Path(file.name)
+        uploads.setdefault(name, file)
+        if file.name == "uv.lock":
+            uploads.setdefault(name.with_name("pyproject.toml"), file.with_name("pyproject.toml"))
+        self.requirements = name.as_posix()
 
     def _add(self, uri: Json) -> IO[bytes]:
         file = self._open_files.enter_context(tempfile.TemporaryFile())

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -18,16 +19,34 @@ class Options:
     """Whether it runs on lent resources. `None`: as HEADROOM_REVOCABLE says, or else if all nodes only lend."""
     image: str | None = None
     """Such as `python:3.12`, or the path of an archive of `docker save`."""
+    no_entrypoint: bool | None = None
+    """Whether the image's entrypoint is left out. `None`: only for a line for the shell."""
     directory: str | os.PathLike[str] | None = None
     """It is uploaded without what Git ignores, and the tasks run in it."""
     upload: Sequence[str | os.PathLike[str]] = ()
     """Further files and whole folders, each as `PATH` or `PATH:NAME`."""
+    requirements: str | os.PathLike[str] | Literal[False] | None = None
+    """A `requirements.txt`, `uv.lock` or `pyproject.toml`. `None`: an `Executor` takes that of its project."""
     env: Mapping[str, str] = field(default_factory=dict)
     role: str = "*"
     retries: int = 0
     """For failures. A preempted task starts again in any case."""
     max_running: int | None = None
     max_time_s: float | None = None
+    """For an `Executor`, this is for each call."""
+
+    def __post_init__(self) -> None:
+        for name in ("cpus", "memory_mib", "gpus", "retries", "max_running", "max_time_s"):
+            value = getattr(self, name)
+            try:
+                float(value or 0)
+            except (TypeError, ValueError):
+                raise TypeError(f"Options.{name} must be a number, not {value!r}") from None
+        for name, value in dict(self.env).items():
+            if not isinstance(value, str):
+                raise TypeError(f"Options.env[{name!r}] must be a string, not {value!r}")
+        if not isinstance(self.requirements or "", str | os.PathLike):
+            raise TypeError(f"Options.requirements must be the path of a file, not {self.requirements!r}")
 
     def is_revocable(self) -> bool:
         if self.revocable is None:

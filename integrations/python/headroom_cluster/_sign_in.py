@@ -1,4 +1,4 @@
-"""Finds the cluster, and proves who calls: by a token, or by the secret that `sign_in` has stored."""
+"""Finds the cluster, and proves who calls: by a token, by what `sign_in` or `headroom join` has stored, or as a job."""
 
 import base64
 import hashlib
@@ -8,15 +8,20 @@ import re
 import secrets
 import ssl
 import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ._errors import HeadroomError
-from ._http import Json, Transport
+from ._http import Json, Transport, bearer
 
 # An invitation has a kind, the fingerprint of the cluster's key, a secret and a checksum (crates/tls).
 INVITATION = re.compile(r"([\w.:,\[\]-]+)/((?:[\w-]\s*){70})", re.ASCII)
 MAX_INVITATION_CHARS = 8192
 PERSON = 3
+THIS_MACHINE = "127.0.0.1"
+# For this name the allocator always has a certificate of the cluster's own authority (crates/tls).
+TOOLS = "tools.headroom.internal"
 
 
 def sign_in(invitation: str) -> str:
@@ -25,14 +30,7 @@ def sign_in(invitation: str) -> str:
     From then on `Client()` calls this cluster as that person.
     """
     addresses, cluster, secret = _parse(invitation)
-    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    unverified.check_hostname = False
-    unverified.verify_mode = ssl.CERT_NONE
-    offered = Transport(addresses, unverified).json("GET", "/v1/authority")["pem"]
-    certificate = _elements(ssl.PEM_cert_to_DER_cert(offered))[0][0]
-    if hashlib.sha256(_public_key(certificate)).digest() != cluster:
-        raise HeadroomError(f"{addresses} is not the cluster that has made this invitation")
-    stored = {"address": addresses, "ca": ssl.DER_cert_to_PEM_cert(certificate), "secret": secrets.token_urlsafe()}
+    stored = {"address": addresses, "ca": _authority(addresses, _base64(cluster)), "secret": secrets.token_urlsafe()}
     request = {"invitation": secret, "fingerprint": _base64(hashlib.sha256(stored["secret"].encode()).digest())}
 
     # The file comes first, because the invitation can be used only once. Only its owner can read it.
@@ -47,20 +45,56 @@ def sign_in(invitation: str) -> str:
     return name
 
 
+def _authority(addresses: str, fingerprint: str) -> str:
+    """The cluster's certificate, if its key has this fingerprint."""
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
+    offered = Transport(addresses, unverified).json("GET", "/v1/authority")["pem"]
+    certificate = _elements(ssl.PEM_cert_to_DER_cert(offered))[0][0]
+    if _base64(hashlib.sha256(_public_key(certificate)).digest()) != fingerprint:
+        raise HeadroomError(f"{addresses} is not the cluster that has made this invitation")
+    return ssl.DER_cert_to_PEM_cert(certificate)
+
+
+def pinned(addresses: str, fingerprint: str, headers: dict[str, str], also_temporary: Sequence[int] = ()) -> Transport:
+    """Trusts only the cluster whose key has this fingerprint, at whichever address."""
+    tls = ssl.create_default_context(cadata=_authority(addresses, fingerprint))
+    return Transport(addresses, tls, headers, server_name=TOOLS, also_temporary=also_temporary)
+
+
 def connect(address: str | None, token: str | None, ca: str | os.PathLike[str] | None) -> Transport:
     address = address or os.environ.get("HEADROOM_ADDRESS")
     ca = ca or os.environ.get("HEADROOM_CA")
     if token is None and (credential := os.environ.get("HEADROOM_CREDENTIAL")):
         token = _read_json(Path(credential))["secret"]
-    if token is None and _stored_path().exists():
-        stored = _read_json(_stored_path())
-        # The secret goes to no other cluster.
-        if not address or address.split("://")[-1] in (stored["address"], *stored["address"].split(",")):
-            return Transport(stored["address"], _trusting(stored["ca"]), stored["secret"])
-    address = address or "127.0.0.1"
+    if token is None and (known := _signed_in(address)):
+        return known
+    address = address or THIS_MACHINE
     if ca:
-        return Transport(address, _trusting(_read_text(Path(ca))), token)
-    return Transport(address, ssl.create_default_context() if token or address.startswith("https:") else None, token)
+        return Transport(address, _trusting(_read_text(Path(ca))), bearer(token))
+    tls = ssl.create_default_context() if token or address.startswith("https:") else None
+    return Transport(address, tls, bearer(token))
+
+
+def _signed_in(address: str | None) -> Transport | None:
+    def is_meant(known: str) -> bool:
+        """A secret goes to no other cluster."""
+        known = known.removeprefix("http://")
+        return not address or address.split("://")[-1] in (known, *known.split(","))
+
+    if _stored_path().exists() and is_meant((stored := _read_json(_stored_path()))["address"]):
+        return Transport(stored["address"], _trusting(stored["ca"]), bearer(stored["secret"]))
+    with suppress(OSError, ValueError, KeyError):
+        membership = json.loads(_stored_path().with_name("membership.json").read_bytes())
+        key = base64.b64encode(_stored_path().with_name("member.key").read_bytes()).decode()
+        if is_meant(membership["allocators"]):
+            return pinned(membership["allocators"], membership["cluster"], bearer(f"key:{key}"))
+    of_job = os.environ.get("HEADROOM_JOB_ADDRESS")
+    if not of_job or not is_meant(of_job):
+        return None
+    cluster, _, secret = os.environ.get("HEADROOM_JOB_TOKEN", "").partition(".")
+    return pinned(of_job, cluster, bearer(f"job:{secret}")) if secret else Transport(of_job, None)
 
 
 def _stored_path() -> Path:

@@ -1,0 +1,39 @@
+"""The messages between the two processes of a worker: a kind, a length and so many bytes."""
+
+import enum
+import struct
+from typing import IO
+
+HEADER = struct.Struct("!BQ")
+
+
+class Kind(enum.IntEnum):
+    CALL = 1
+    # The runner asks for an object by its hash, and gets a path or a reason.
+    NEED = 2
+    PATH = 3
+    MISSING = 4
+    RETURNED = 5
+    RAISED = 6
+    RAISED_TO_RETRY = 7
+
+
+def write_frame(pipe: IO[bytes], kind: Kind, data: bytes | memoryview) -> None:
+    pipe.write(HEADER.pack(kind, len(data)))
+    pipe.write(data)
+    pipe.flush()
+
+
+def read_exactly(pipe: IO[bytes], length: int) -> bytes:
+    data = b""
+    while len(data) < length:
+        piece = pipe.read(length - len(data))
+        if not piece:
+            raise EOFError
+        data += piece
+    return data
+
+
+def read_header(pipe: IO[bytes]) -> tuple[Kind, int]:
+    kind, length = HEADER.unpack(read_exactly(pipe, HEADER.size))
+    return Kind(kind), length

@@ -1,0 +1,219 @@
+"""Pickles calls so that what is large becomes an object of its own, which is sent once for any number of calls."""
+
+import functools
+import io
+import marshal
+import mmap
+import os
+import pickle
+import sys
+import types
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any
+
+import cloudpickle
+
+from ._spool import Spool, SpooledObject
+
+if TYPE_CHECKING:
+    from _typeshed import ReadableBuffer
+
+MAX_INLINE_BYTES = 32 << 10
+# So many buffers of a pickle, such as the data of NumPy's arrays, are objects of their own if they have this size.
+MAX_BUFFERS = 64
+MIN_BUFFER_BYTES = 64 << 10
+MAX_REMEMBERED = 256
+IMMUTABLE = (bool, int, float, str, bytes, type(None))
+CACHED_FUNCTION = type(functools.lru_cache(int))
+
+# A pickle or the hash of the object that has it, and the hashes of its buffers.
+Reference = tuple[bytes | str, list[str]]
+# Makes a value of its members, each of which it passes through its argument.
+Builder = Callable[[Callable[[Any], Any]], Any]
+
+
+@dataclass(frozen=True)
+class Packed:
+    """In another pickle, it stands for its value."""
+
+    reference: Reference
+    objects: frozenset[SpooledObject]
+
+
+@dataclass(frozen=True)
+class Deferred:
+    """In another pickle, it stands for a function that returns a new copy of the value."""
+
+    packed: Packed
+
+
+class _TooLarge(Exception):
+    pass
+
+
+class _SmallFile(io.BytesIO):
+    def write(self, data: "ReadableBuffer") -> int:
+        if self.tell() + memoryview(data).nbytes > MAX_INLINE_BYTES:
+            raise _TooLarge
+        return super().write(data)
+
+
+class Packer:
+    """It knows large values by their identity, so they must not change while it is used.
+
+    `directory`: the folder that the workers have as their sandbox.
+    """
+
+    def __init__(self, spool: Spool, directory: Path | None) -> None:
+        self._spool = spool
+        self.directory = directory
+        self.protects_mapped_arrays = False
+        # Each with its value, so that no other one gets its address.
+        self._known: dict[Any, tuple[Any, Any]] = {}
+
+    def pack(self, value: object, *, max_inline_bytes: int = MAX_INLINE_BYTES) -> Packed:
+        return self._pack(value, io.BytesIO(), max_inline_bytes)
+
+    def pack_members(self, build: Builder) -> Packed:
+        """Each large member gets an object of its own."""
+        with suppress(_TooLarge):
+            return self._pack(build(self._known_or_itself), _SmallFile(), MAX_INLINE_BYTES)
+        return self.pack(build(self._stored_if_large))
+
+    def _known_or_itself(self, member: object) -> object:
+        return self._known.get(id(member), (None, member))[1]
+
+    def _stored_if_large(self, member: object) -> object:
+        is_small = type(member) in (bool, int, float, type(None))
+        if not is_small and id(member) not in self._known:
+            packed = self.pack(member)
+            if isinstance(packed.reference[0], str):
+                self._remember(id(member), member, packed)
+        return self._known_or_itself(member)
+
+    def _remember(self, key: object, value: object, stored: object) -> None:
+        self._known[key] = (value, stored)
+        if len(self._known) > MAX_REMEMBERED:
+            del self._known[next(iter(self._known))]
+
+    def _store_buffer(self, data: memoryview) -> SpooledObject:
+        # An array is often a temporary view of the same memory.
+        interface = getattr(data.obj, "__array_interface__", None)
+        key = (interface["data"][0] if interface else id(data.obj), data.nbytes)
+        spooled: SpooledObject = self._known.pop(key)[1] if key in self._known else self._spool.add(data)
+        if interface:
+            self._remember(key, data.obj, spooled)
+        return spooled
+
+    def _pack(self, value: object, file: io.BytesIO, max_inline_bytes: int) -> Packed:
+        buffers: list[SpooledObject] = []
+
+        def stays_inside(buffer: pickle.PickleBuffer) -> bool:
+            data = buffer.raw()
+            if data.nbytes < MIN_BUFFER_BYTES or len(buffers) == MAX_BUFFERS:
+                return True
+            buffers.append(self._store_buffer(data))
+            return False
+
+        pickler = Pickler(file, self, stays_inside)
+        pickler.dump(value)
+        objects = {*pickler.objects, *buffers}
+        hashes = [buffer.sha256 for buffer in buffers]
+        if file.tell() <= max_inline_bytes:
+            return Packed((file.getvalue(), hashes), frozenset(objects))
+        own = self._spool.add(file.getbuffer())
+        return Packed((own.sha256, hashes), frozenset({*objects, own}))
+
+
+class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
+    def __init__(self, file: IO[bytes], packer: Packer, buffer_callback: Callable[[pickle.PickleBuffer], bool]) -> None:
+        super().__init__(file, protocol=5, buffer_callback=buffer_callback)
+        self.objects: set[SpooledObject] = set()
+        self._directory = packer.directory
+        self._protects_mapped_arrays = packer.protects_mapped_arrays
+
+    def reducer_override(self, value: Any) -> object:  # noqa: ANN401
+        kind = type(value)
+        if kind is Packed:
+            self.objects |= value.objects
+            return unpack, (value.reference,)
+        if kind is Deferred:
+            self.objects |= value.packed.objects
+            return functools.partial, (unpack, value.packed.reference)
+        if self._protects_mapped_arrays and _writes_to_file(value):
+            return _read_only, (_read_only(value.view(sys.modules["numpy"].ndarray)),)
+        if kind is types.CodeType:
+            # This keeps the name of its file, by which a traceback gets its lines.
+            return marshal.loads, (marshal.dumps(value),)
+        if kind is CACHED_FUNCTION and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
+            return _cached, (value.__wrapped__, value.cache_parameters())
+        reduced = super().reducer_override(value)
+        if kind is types.FunctionType and reduced is not NotImplemented and self._directory:
+            file = _relative(value.__globals__.get("__file__"), self._directory)
+            if file and len(reduced) == 6:
+                return *reduced[:5], functools.partial(_set_state, reduced[5], file)
+        return reduced
+
+
+def _writes_to_file(value: Any) -> bool:  # noqa: ANN401
+    numpy = sys.modules.get("numpy")
+    while numpy and type(value) in (numpy.ndarray, numpy.memmap) and value.flags.writeable:
+        if isinstance(value.base, mmap.mmap):
+            return getattr(value, "mode", None) in ("r+", "w+")
+        value = value.base
+    return False
+
+
+def _read_only(array: Any) -> object:  # noqa: ANN401
+    array.flags.writeable = False
+    return array
+
+
+@functools.lru_cache(maxsize=64)
+def _relative(file: str | None, directory: Path) -> str | None:
+    path = file and Path(file).resolve()
+    return path.relative_to(directory).as_posix() if path and path.is_relative_to(directory) else None
+
+
+class WorkerFiles:
+    """A worker sets both before it unpacks anything."""
+
+    sandbox = ""
+    open_object: Callable[[str], IO[bytes]]
+
+
+def unpack(reference: Reference) -> Any:  # noqa: ANN401
+    """Each result has memory of its own. Large buffers are copied only as far as they are changed."""
+    data, hashes = reference
+    buffers = []
+    for sha256 in hashes:
+        with WorkerFiles.open_object(sha256) as file:
+            buffers.append(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
+    if isinstance(data, bytes):
+        return pickle.loads(data, buffers=buffers)
+    with WorkerFiles.open_object(data) as file:
+        return pickle.load(file, buffers=buffers)
+
+
+def apply(names: tuple[str, ...], function: Callable[..., Any], /, *arguments: object) -> object:
+    """The last arguments have these names."""
+    positional = len(arguments) - len(names)
+    return function(*arguments[:positional], **dict(zip(names, arguments[positional:], strict=True)))
+
+
+def apply_to_copies(names: tuple[str, ...], members: Callable[[], tuple[Any, ...]]) -> object:
+    """`members` is a `Deferred` function with its arguments."""
+    return apply(names, *members())
+
+
+def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Callable[..., Any]:
+    cached: Callable[..., Any] = functools.lru_cache(**parameters)(function)
+    return cached
+
+
+def _set_state(setter: Callable[[Any, Any], None], file: str, function: types.FunctionType, state: object) -> None:
+    setter(function, state)
+    function.__globals__["__file__"] = os.path.join(WorkerFiles.sandbox, file)

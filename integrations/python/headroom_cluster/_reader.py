@@ -1,0 +1,148 @@
+"""Reads the queue of an executor's job: prints the output of its calls, and turns their outcomes into values."""
+
+import base64
+import io
+import linecache
+import pickle
+import re
+import sys
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from typing import IO, Any, TypeVar
+
+from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable, warn
+from ._http import Json
+from ._job import MAX_QUOTED_CHARS, Job
+
+T = TypeVar("T")
+# The values of a call's inputs, and the exception of the input after them.
+Outcome = tuple[list[Any], BaseException | None]
+
+CANCELLED = 143
+MAX_WARNINGS = 100
+FRAME_WITHOUT_LINE = re.compile(r'^  File "(.+)", line (\d+), in .+\n(?!    )', re.MULTILINE)
+HINTS = {
+    "ModuleNotFoundError": "Name the package in requirements.txt or uv.lock, or send its folder; see `Options`.",
+    "FileNotFoundError": "A project is sent without hidden and ignored files; Options(upload=['PATH:PATH']) adds one.",
+    "Can't pickle <function": "A process pool inside a call needs its function in a module, not in the main script.",
+    "Can't get attribute": "Move that class or function from the main script to a module of the project.",
+}
+
+
+class Reader:
+    def __init__(self, job: Job, *, prints_output: bool) -> None:
+        self.job = job
+        self.path = f"/v1/pools/{job.number}"
+        self._prints_output = prints_output
+        self._cursors: Json = {}
+        self._warnings: set[str] = set()
+        self._start_failures: dict[str, JobFailed] = {}
+
+    def patiently(self, call: Callable[[], T]) -> T:
+        while True:
+            try:
+                return call()
+            except Unreachable as error:
+                with suppress(Warning):
+                    warn(f"{error}; still waiting for {self.job.name}, which goes on")
+
+    def warn_once(self, message: str) -> None:
+        if message not in self._warnings and len(self._warnings) < MAX_WARNINGS:
+            self._warnings.add(message)
+            # A filter may turn it into an exception, which nobody would catch in this thread.
+            with suppress(Warning):
+                warn(message)
+
+    def read(self, wait_s: float, *, with_batches: bool = False) -> Json:
+        """Waits for what is new."""
+        query = {**self._cursors, "wait_ms": round(wait_s * 1000), "with_batches": str(with_batches).lower()}
+        news = self.patiently(lambda: self.job._transport.json("GET", self.path, query))
+        self._cursors = {name: news[name] for name in ("epoch", "version")}
+        self._cursors.update(outcomes=news["outcomes_cursor"], output=news["output_cursor"])
+        for piece in [{"stream": "skipped"}] * news["has_skipped_output"] + news["output"]:
+            self._show(piece)
+        return news
+
+    def _show(self, piece: Json) -> None:
+        if piece["stream"] == "warning":
+            self.warn_once(piece["text"])
+        elif self._prints_output and piece["stream"] == "skipped":
+            self.warn_once(f"a part of the output is left out; `headroom job logs {self.job.name}` has it")
+        elif self._prints_output:
+            stream = sys.stdout if piece["stream"] == "stdout" else sys.stderr
+            # It may be closed or absent, or lack a character.
+            with suppress(Exception):
+                encoding = getattr(stream, "encoding", None) or "utf-8"
+                stream.write(piece["text"].encode(encoding, "replace").decode(encoding))
+                stream.flush()
+
+    def cancellation(self) -> JobFailed:
+        return JobFailed(CANCELLED, f"{self.job.name} was cancelled")
+
+    def load(self, outcome: Json, subject: str) -> tuple[Outcome, int]:
+        """Also returns its size. `subject` names the call. An error that is raised is of this machine."""
+        if outcome["ending"] == "cancelled":
+            return ([], self.cancellation()), 0
+        if outcome["ending"] == "failed":
+            return ([], self._failure(outcome["failure"], subject)), 0
+        if not outcome.get("objects"):
+            return _unpickle(io.BytesIO(base64.b64decode(outcome["data"]))), len(outcome["data"])
+        with tempfile.TemporaryFile() as file:
+            query = {"uri": outcome["objects"][0]}
+            try:
+                self.patiently(lambda: self.job._transport.call("GET", f"{self.path}/object", file, query))
+            except ApiError as error:
+                if error.status not in (404, 500):
+                    raise
+                return ([], HeadroomError(f"the result of {subject} is lost: {error}")), 0
+            size = file.tell()
+            return _unpickle(file), size
+
+    def _failure(self, failure: Json, subject: str) -> JobFailed:
+        if known := self._start_failures.get(failure["message"] + failure["start_id"]):
+            return known
+        what = "no worker can start" if failure["is_of_start"] else f"{subject} has failed"
+        message = f"{what}: {failure['message']}"
+        if failure["start_id"]:
+            query = {"task": failure["task_id"], "start_id": failure["start_id"], "file": "stderr"}
+            with suppress(HeadroomError):
+                message += "\n" + self.job._read_log(query)[-MAX_QUOTED_CHARS:]
+        if failure["is_of_start"] and "can't open file" in message:
+            message += "\nIf the image has an entrypoint, set Options(no_entrypoint=True)."
+        error = JobFailed(failure["exit_code"], message.rstrip())
+        if failure["is_of_start"]:
+            self._start_failures = {failure["message"] + failure["start_id"]: error}
+        return error
+
+
+def _unpickle(file: IO[bytes]) -> Outcome:
+    values: list[Any] = []
+    end = file.seek(0, io.SEEK_END)
+    file.seek(0)
+    while file.tell() < end:
+        try:
+            text, value = pickle.load(file)
+        except Exception as error:
+            # The function has returned what this process cannot load.
+            return values, error
+        if text is not None:
+            return values, _remote_error(text, value)
+        values.append(value)
+    return values, None
+
+
+def _remote_error(text: str, pickled: bytes) -> BaseException:
+    last_line = text.splitlines()[-1]
+    try:
+        error: BaseException = pickle.loads(pickled)
+    except Exception:
+        error = HeadroomError(f"the function has raised what cannot be pickled: {last_line}")
+
+    def with_source(frame: re.Match[str]) -> str:
+        line = linecache.getline(frame[1], int(frame[2])).strip()
+        return frame[0] + (f"    {line}\n" if line else "")
+
+    hints = [f"{hint}\n" for sign, hint in HINTS.items() if sign in last_line]
+    error.__cause__ = RemoteTraceback("".join(["\n", FRAME_WITHOUT_LINE.sub(with_source, text), *hints]))
+    return error

@@ -1,0 +1,95 @@
+"""Importing this module registers the backend `headroom` with joblib, on which scikit-learn runs its fits.
+
+    with joblib.parallel_config("headroom"):
+        search.fit(X, y)
+
+`parallel_config("headroom", executor=executor)` uses that executor. Otherwise all calls share one with the defaults.
+"""
+
+import copy
+import functools
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
+
+from joblib.parallel import AutoBatchingMixin, BatchedCalls, ParallelBackendBase, register_parallel_backend
+
+from ._executor import Executor
+from ._pickling import Deferred, Packer, apply_to_copies
+
+
+@functools.cache
+def _default_executor() -> Executor:
+    return Executor()
+
+
+def _on_own_copies(
+    packer: Packer, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
+) -> tuple[Callable[..., Any], tuple[Any, ...], dict[str, Any]]:
+    """joblib makes batches by the speed of calls, so the calls of one must not see each other's changes."""
+    members = packer.pack_members(lambda share: tuple(map(share, (function, *args, *kwargs.values()))))
+    return apply_to_copies, (tuple(kwargs), Deferred(members)), {}
+
+
+class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
+    supports_retrieve_callback = True
+    default_n_jobs = -1
+
+    def __init__(self, executor: Executor | None = None, **settings: object) -> None:
+        super().__init__(**settings)
+        self._executor = executor or _default_executor()
+        self._lock = threading.Lock()
+        self._packer: Packer | None = None
+        self._futures: weakref.WeakSet[Future[Any]] = weakref.WeakSet()
+
+    def effective_n_jobs(self, n_jobs: int | None) -> int:
+        if n_jobs == 0:
+            raise ValueError("n_jobs must not be 0")
+        if n_jobs is not None and n_jobs > 0:
+            return n_jobs
+        # With 1, joblib would make the calls in this process.
+        return max(self._executor._max_workers + 1 + (n_jobs or -1), 2)
+
+    def start_call(self) -> None:
+        """The data may have changed since the last call of `Parallel`."""
+        self._packer = None
+
+    stop_call = start_call
+
+    def submit(self, func: BatchedCalls, callback: Callable[[Future[Any]], None] | None = None) -> Future[Any]:
+        future: Future[Any] = Future()
+        try:
+            with self._lock:
+                self._packer = self._packer or self._executor._packer()
+                # With joblib's other backends, the caller sees what a call writes to a `numpy.memmap`.
+                self._packer.protects_mapped_arrays = True
+                batch = copy.copy(func)
+                batch.items = [_on_own_copies(self._packer, *item) for item in func.items]
+                future = self._executor._submit_built(self._packer, lambda share: [(batch,)])
+                self._futures.add(future)
+        except Exception as error:
+            # joblib also calls this from a callback, where an exception would leave it waiting for ever.
+            future.set_exception(error)
+        if callback:
+            future.add_done_callback(callback)
+        return future
+
+    # Its name before joblib 1.5.
+    apply_async = submit
+
+    def retrieve_result_callback(self, future: Future[object]) -> object:
+        return future.result()
+
+    def abort_everything(self, ensure_ready: bool = True) -> None:
+        with self._lock:
+            futures = list(self._futures)
+        for future in futures:
+            future.cancel()
+
+    def terminate(self) -> None:
+        self.reset_batch_stats()
+
+
+register_parallel_backend("headroom", Backend)
