@@ -1,23 +1,16 @@
 """Uses the client as a signed-in person does. `lent_servers/python_client.rs` starts the cluster."""
 
-import concurrent.futures
-import functools
 import io
 import json
 import os
+import pickle
 import ssl
-import subprocess
-import sys
 import tarfile
-import threading
-import time
-import traceback
 import unittest
 from pathlib import Path
-from unittest import mock
 from urllib.request import Request, urlopen
 
-from headroom_cluster import ApiError, Client, Executor, HeadroomError, IncompleteResults, JobFailed, Options, sign_in
+from headroom_cluster import ApiError, Client, HeadroomError, IncompleteResults, JobFailed, Options, sign_in
 from headroom_cluster._archive import unpack
 from headroom_cluster._result_path import ResultPath
 from jsonschema import Draft202012Validator
@@ -114,7 +107,11 @@ class Jobs(unittest.TestCase):
     def test_a_failure_has_its_code_and_its_last_words(self) -> None:
         with self.assertRaisesRegex(JobFailed, "no such model") as raised:
             Client().submit("echo no such model >&2; exit 3").wait()
-        self.assertEqual(raised.exception.exit_code, 3)
+        self.assertEqual(pickle.loads(pickle.dumps(raised.exception)).exit_code, 3)
+
+    def test_a_wrong_option_is_named(self) -> None:
+        self.assertRaisesRegex(TypeError, "Options.memory_mib", Options, memory_mib="1GiB")
+        self.assertRaisesRegex(TypeError, "'SEED'", Options, env={"SEED": 1})
 
     def test_a_failure_that_is_no_attempts_has_its_cause(self) -> None:
         job = Client().submit("exit 85", checkpoint="state")
@@ -131,92 +128,6 @@ class Jobs(unittest.TestCase):
         self.assertRaises(TimeoutError, job.wait, 0.2)
         job.cancel()
         self.assertRaisesRegex(JobFailed, "cancelled", job.wait)
-
-
-def invert(number: int) -> float:
-    return 1 / number
-
-
-def double(bound: list[int], first: list[int], second: list[int]) -> tuple[int, int]:
-    bound[0] *= 2
-    first[0] *= 2
-    return bound[0], second[0]
-
-
-# The node's Python has `statistics` and `colorsys`, and `jsonschema` is installed there.
-IMPORTS = """
-import pathlib, sys
-from headroom_cluster import Executor, Options
-
-sys.path.append("src")
-def origins():
-    return [getattr(__import__(name), "ORIGIN", "node") for name in ("statistics", "jsonschema", "colorsys", "helper")]
-
-with Executor(Options(directory="."), python=sys.executable) as executor:
-    print(*origins())
-    print(*executor.submit(origins).result())
-    pathlib.Path("statistics.py").write_text("ORIGIN = 'edited'")
-    # As if the store had dropped the folder.
-    sent = executor._inputs._sent
-    sent.update({file: uri[:-8] + "0" * 8 for file, uri in sent.items()})
-    print(*executor.submit(origins).result())
-"""
-
-
-class Functions(unittest.TestCase):
-    def test_futures_work_with_the_standard_library(self) -> None:
-        with Executor() as executor:
-            futures = [executor.submit(invert, number=number) for number in (1, 2)]
-            self.assertEqual({it.result() for it in concurrent.futures.as_completed(futures)}, {1, 0.5})
-            self.assertEqual(list(executor.map(pow, [2, 3, 4], [3, 2])), [8, 9])
-            self.assertEqual(list(executor.map(invert, [])), [])
-            self.assertEqual(executor.submit(bytes, 20_000_000).result(), bytes(20_000_000))
-            self.assertTrue(executor.submit(time.sleep, 600).cancel())
-            self.assertRaises(concurrent.futures.TimeoutError, list, executor.map(time.sleep, [600], timeout=0.2))
-        self.assertRaises(RuntimeError, executor.submit, int)
-
-    def test_calls_share_objects_only_within_a_chunk_that_was_asked_for(self) -> None:
-        function = functools.partial(double, [1])
-        same = [[1]] * 4
-        with Executor() as executor, mock.patch("headroom_cluster._executor.MAX_TASKS", 2):
-            apart = executor.map(function, same, same)
-            together = executor.map(function, same, same, chunksize=2)
-            self.assertEqual(list(apart), [(2, 2)] * 4)
-            self.assertEqual(list(together), [(2, 2), (4, 4)] * 2)
-
-    def test_calls_import_what_the_caller_has_imported(self) -> None:
-        Path("modules/src").mkdir(parents=True)
-        for name in ("statistics", "jsonschema", "src/colorsys", "src/helper"):
-            Path(f"modules/{name}.py").write_text("ORIGIN = 'own'")
-        printed = subprocess.check_output([sys.executable, "-c", IMPORTS], cwd="modules", text=True)
-        self.assertEqual(printed, "own own node own\n" * 3)
-
-    def test_a_folder_is_sent_once(self) -> None:
-        Path("once").mkdir()
-        client = Client()
-        with mock.patch.object(client._transport, "json", wraps=client._transport.json) as calls:
-            with Executor(Options(directory="once"), client=client) as executor:
-                self.assertEqual([executor.submit(int).result() for _ in range(2)], [0, 0])
-        self.assertEqual([call.args[1] for call in calls.mock_calls].count("/v1/inputs"), 1 + 2)
-
-    def test_an_error_of_this_machine_cancels_no_job(self) -> None:
-        with mock.patch("tarfile.open", side_effect=OSError("disk failure")):
-            with self.assertWarnsRegex(UserWarning, "goes on") as warned, Executor() as executor:
-                self.assertRaisesRegex(OSError, "disk failure", list, executor.map(time.sleep, [0, 600]))
-        job = Client().job(str(warned.warning).split("`")[1].removeprefix("headroom kill "))
-        self.assertIn(job.state(), ("running", "waiting"))
-        job.cancel()
-
-    def test_an_exception_comes_in_its_place_with_its_traceback(self) -> None:
-        with Executor() as executor:
-            results = executor.map(invert, [1, 2, 4, 0, 5], chunksize=2)
-            self.assertEqual([next(results) for _ in range(3)], [1, 0.5, 0.25])
-            with self.assertRaises(ZeroDivisionError) as raised:
-                next(results)
-            self.assertIn("in invert", "".join(traceback.format_exception(raised.exception)))
-            self.assertRaisesRegex(TypeError, "pickle", executor.submit(lambda: threading.Lock()).result)
-            self.assertRaisesRegex(HeadroomError, "middle of a call", executor.submit(os._exit, 0).result)
-            self.assertRaises(JobFailed, executor.submit(os._exit, 9).result)
 
 
 unittest.main()

@@ -173,6 +173,12 @@ impl ReferenceCluster {
         self.network.limit_rate(host, Link::Agents, rate);
     }
 
+    /// While the laptop is offline, its packets vanish.
+    pub fn set_laptop_online(&self, is_online: bool) {
+        let change = if is_online { Network::heal } else { Network::cut };
+        change(&self.network, 0, Link::Agents);
+    }
+
     /// Calls a function in the network namespace of `login`.
     pub fn on_login_network<T: Send>(&self, function: impl FnOnce() -> T + Send) -> T {
         self.network.there(1, function)

@@ -86,6 +86,21 @@ fn a_container_is_visited_inside_its_image() {
 }
 
 #[test]
+fn a_port_on_the_loopback_of_a_container_is_forwarded() {
+    let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
+    let cluster = Cluster::up(&docker.settings(Settings::quick()));
+    let line =
+        ["--docker", IMAGE, "--", "busybox", "httpd", "-f", "-p", "127.0.0.1:8080", "-h", "/"];
+    let _run = cluster.run_named("boxed", &line);
+    let fetched = shell(
+        &cluster,
+        "$H forward boxed 18080:8080 >&2 & curl -s --retry 20 --retry-delay 1 --retry-all-errors 127.0.0.1:18080/marker
+         kill $!",
+    );
+    assert_eq!(fetched.out, "in the image\n", "{fetched:?}");
+}
+
+#[test]
 fn a_run_gets_its_callers_input_and_variables() {
     let Some(cluster) = Cluster::quick() else { return };
     let line = "echo typed | MINE=all $H run -i --env-all -- sh -c 'cat; echo $MINE; exit 4'";

@@ -1,13 +1,15 @@
 //! `cargo xtask test python`, `images` and `pytorch`: Python projects on the reference cluster.
 
+use super::slurm::SCIKIT_LEARN;
 use crate::{ignored_tests, install, python_client, workspace};
 use anyhow::Result;
 use std::{path::PathBuf, process::Command};
 
 const MODULE: &str = "lent_servers";
 /// All Python that is linted and type-checked.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "integrations/python/headroom_cluster",
+    "agent/src/runtime/supervisor/watch/build_environment.py",
     "benches/python",
     "examples/checkpoints",
     "examples/pytorch",
@@ -44,6 +46,24 @@ pub(super) fn run_images() -> Result<()> {
     let variables = [python_client::install()?, make_image()?, ("HEADROOM_OTHER_PYTHON", other)];
     ignored_tests::run(MODULE, "images::", 1, &variables)?;
     ignored_tests::run("docs", "python_", 1, &variables)
+}
+
+/// `tests/tests/product/lent_servers/notebook.rs`.
+pub(super) fn run_notebook() -> Result<()> {
+    let client = python_client::install()?;
+    let on_nodes = [SCIKIT_LEARN, "jupyterlab==4.*", "uv==0.14.0"];
+    let on_laptop = [SCIKIT_LEARN, "distributed==2026.11.0", "playwright==1.*"];
+    let versions = [on_nodes, on_laptop].concat().join("\n");
+    let dir = install::once(&workspace::target().join("notebook"), &versions, |dir| {
+        let pip = install::venv(dir)?;
+        install::step(pip(&["download", "--dest=wheels"]).args(on_nodes))?;
+        install::step(pip(&["install"]).args(on_laptop))
+    })?;
+    let mut pip = Command::new(dir.join("venv/bin/pip"));
+    install::step(pip.arg("install").arg(workspace::root().join(python_client::SOURCES)))?;
+    let tests = install::debian_packages("cpython-tests", &["libpython3.11-testsuite"])?;
+    let variables = [client, ("HEADROOM_NOTEBOOK", dir), ("HEADROOM_CPYTHON_TESTS", tests)];
+    ignored_tests::run(MODULE, "notebook::", 1, &variables)
 }
 
 pub(super) fn run_pytorch() -> Result<()> {

@@ -72,6 +72,8 @@ pub(crate) const SUITES: &[Suite] = &[
         python::run, &[]),
     suite("images", "runs an image of Debian with Python, and its guide",
         python::run_images, &[CONDA, DEBOOTSTRAP]),
+    suite("notebook", "runs scikit-learn, Jupyter and CPython's tests with the Python client; 25 minutes",
+        python::run_notebook, &[APT, ("chromium", "chromium")]),
     suite("compose", "compares containers with those of Docker Compose",
         compose::run, &[CONDA]),
     suite("web-ui", "uses the web UI in a browser; screenshots go to target/tmp/screenshots",

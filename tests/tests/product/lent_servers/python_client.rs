@@ -1,9 +1,14 @@
 //! The package in `integrations/python`, on a laptop that has no `headroom`.
 
-use headroom_tests::{LONG, ReferenceCluster};
+use headroom_tests::{LONG, ReferenceCluster, Started};
+use nix::sys::signal::Signal;
 use std::{env, path::Path};
 
 fn start() -> ReferenceCluster {
+    start_with("")
+}
+
+fn start_with(agent_settings: &str) -> ReferenceCluster {
     let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
     let installed = [
         (Path::new(&client), "/mnt/client"),
@@ -11,7 +16,7 @@ fn start() -> ReferenceCluster {
     ];
     let mut cluster = ReferenceCluster::without_nodes(&installed).expect("these tests need root");
     cluster.claimed_cpus = 5;
-    cluster.join_both("");
+    cluster.join_both(agent_settings);
     let invitation = cluster.operator().out("headroom invite --person ann");
     let ann = cluster.laptop.shell("ann");
     ann.out(&format!("rm -r .config; echo PATH=/mnt/client/venv/bin:/usr/bin >> .profile; cat > invitation <<'END'\n{invitation}\nEND"));
@@ -56,4 +61,161 @@ fn a_map_is_right_after_three_preemptions_and_an_outage_of_the_allocator() {
     cluster.start_allocator();
     let done = map.done_within(LONG);
     assert!(done.out.contains("10000 results are right"), "{done:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn the_executor_passes_its_tests() {
+    let cluster = start();
+    let done = cluster.laptop.shell("ann").spawn("python /mnt/tests/python/executor.py -v");
+    let done = done.done_within(3 * LONG);
+    assert_eq!(done.code, 0, "{}", done.err);
+}
+
+/// The calls take until a file on the nodes is there.
+const SLOW_MAP: &str = "
+import os, time, headroom_cluster
+def wait(number):
+    print('waits', number)
+    while not os.path.exists('/mnt/go'): time.sleep(0.1)
+    return bytes(number * 100_000)
+with headroom_cluster.Executor(2, name='slow') as executor:
+    print('sizes', *map(len, executor.map(wait, range(4))))
+";
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
+    let mut cluster = start();
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("slow.py", SLOW_MAP);
+    let mut map = ann.spawn("exec python -u slow.py");
+    map.wait_for_output("waits 1", LONG);
+    // Bob has only signed in with `headroom join`.
+    let attach = "/mnt/client/venv/bin/python -c 'import headroom_cluster as h; h.attach(1)'";
+    cluster.laptop.shell("bob").fails(attach, "the calls of slow are ann's");
+    cluster.operator().fails("headroom job retry 1", "Python executor");
+    cluster.operator().out("headroom registry save copy.jsonl; grep '\"needs\":12' copy.jsonl");
+    cluster.kill_allocator();
+    // Another leader would not have it.
+    cluster.operator().out("rm /srv/state/calls/1-*");
+    cluster.start_allocator();
+    cluster.nodes[0].shell("root").out("touch /mnt/go");
+    let done = map.done_within(LONG);
+    assert!(done.out.contains("sizes 0 100000 200000 300000"), "{done:?}");
+    cluster.operator().out("headroom wait 1");
+    cluster.operator().until("test -z \"$(ls /srv/state/calls)\"");
+}
+
+/// The cluster has no route to PyPI, so its operator names an index.
+fn start_with_index(agent_settings: &str) -> (ReferenceCluster, Started) {
+    let index =
+        "task_environment = { PIP_FIND_LINKS = 'http://allocator:8000', PIP_NO_INDEX = '1' }";
+    let cluster = start_with(&format!("{index}\n{agent_settings}"));
+    let index = cluster
+        .operator()
+        .spawn("exec python3 -m http.server -d /mnt/client/wheels 8000 2> index.log");
+    cluster.operator().until("curl -f allocator:8000");
+    (cluster, index)
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn requirements_are_installed_once_for_a_node() {
+    let (cluster, _index) = start_with_index("");
+    let ann = cluster.login.shell("ann");
+    let run = "headroom run --requirements requirements.txt";
+    ann.out(&format!(
+        "echo numpy > requirements.txt
+         {run} --wait -n sweep --array 1-100 python -c 'import numpy'
+         test $(headroom job logs sweep 2>&1 | grep -c installing) -le 2"
+    ));
+    let downloads = || cluster.operator().out("grep -c 'GET /numpy.* 200' index.log");
+    let before = downloads();
+    ann.fails(&format!("{run} sh -c 'touch $VIRTUAL_ENV/lib/new'"), "denied");
+    ann.out(&format!("{run} -d -n idle sleep 600; headroom exec idle python -c 'import numpy'"));
+    assert_eq!(downloads(), before);
+
+    ann.write_file("requirements.txt", "no-such-package\n");
+    let failed = ann.run(&format!("{run} true"));
+    assert_eq!(
+        (failed.code != 0, failed.err.matches("No solution found").count()),
+        (true, 1),
+        "{failed:?}"
+    );
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_build_that_is_preempted_starts_again() {
+    let (cluster, index) = start_with_index("");
+    let ann = cluster.login.shell("ann");
+    index.signal(Signal::SIGSTOP);
+    // With a uv on its PATH, it waits for the index when it has begun the environment.
+    ann.out(
+        "echo numpy > wanted
+         headroom run --queue -n built --constraint @hostname=node1 -e PATH=/usr/bin:/mnt/client/venv/bin \
+             --requirements wanted python -c 'import numpy'",
+    );
+    cluster.nodes[0]
+        .shell("root")
+        .until("find /srv/state -path '*/environments/*/pyvenv.cfg' | grep .");
+    cluster.operator().out("headroom lending off");
+    ann.until("headroom job history built | grep preempted");
+    index.signal(Signal::SIGCONT);
+    cluster.operator().out("headroom lending on");
+    ann.out("headroom wait built");
+    assert_eq!(ann.out("headroom job history built | grep -c node1"), "2");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn an_executor_takes_its_project_along() {
+    let (cluster, _index) = start_with_index("");
+    let done = cluster
+        .laptop
+        .shell("ann")
+        .spawn("python /mnt/tests/python/projects.py -v")
+        .done_within(3 * LONG);
+    assert_eq!(done.code, 0, "{}", done.err);
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn an_executor_runs_on_one_machine_without_a_sign_in() {
+    let cluster = start();
+    let dan = cluster.login.shell("dan");
+    let _up = dan.spawn("exec headroom up");
+    dan.until("headroom run true");
+    let line = "/mnt/client/venv/bin/python -c 'import headroom_cluster as h
+with h.Executor() as it: print(*it.map(abs, [-1, -2]))'";
+    assert_eq!(dan.out(line), "1 2");
+    dan.out("headroom wait 2; headroom down --yes");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn an_environment_stays_in_a_full_cache_while_a_task_runs_in_it() {
+    let (cluster, _index) = start_with_index("package_cache_mib = 5");
+    let ann = cluster.login.shell("ann");
+    let run = "headroom run --constraint @hostname=node1";
+    ann.out(&format!(
+        "echo numpy > used; {run} -d -n long --requirements used sh -c 'touch $UV_CACHE_DIR/mark; sleep 600'"
+    ));
+    ann.until("headroom exec long sh -c 'test -n \"$VIRTUAL_ENV\" -a ! -e $UV_CACHE_DIR/mark'");
+    ann.out("headroom exec long python -c 'import numpy'");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn the_certificate_names_an_advertised_address_that_is_forwarded() {
+    let mut cluster = start();
+    let line = format!(
+        "headroom ca > ca; curl -sS --cacert ca --connect-to 10.215.2.99:5050:{} https://10.215.2.99:5050/v1/authority",
+        cluster.address()
+    );
+    cluster.operator().fails(&line, "subject name");
+    cluster.allocator_settings = "advertise = '10.215.2.99:5050'".to_owned();
+    cluster.start_allocator();
+    cluster.operator().out(&line);
 }

@@ -94,3 +94,32 @@ fn uv_downloads_a_package_once_for_a_user_and_a_node() {
     });
     assert!(downloads.iter().all(|count| *count == downloads[0]), "{downloads:?}");
 }
+
+#[test]
+#[ignore = "cargo xtask test images"]
+fn an_image_supplies_the_python_for_requirements_and_executors() {
+    let (cluster, _registries) = ImageRegistries::with_python();
+    let _index = cluster.operator().spawn("exec python3 -m http.server -d /mnt/client/wheels 8000");
+    for node in &cluster.nodes {
+        node.hide_java_and_python();
+    }
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("wanted", "--no-index\n--find-links http://allocator:8000\nnumpy\n");
+    ann.fails("headroom run --requirements wanted true", "choose an image");
+    ann.out("headroom run --requirements wanted --image python:3.11 python -c 'import numpy'");
+
+    ann.out(
+        "mkdir app; echo 'VALUE = 7' > app/helper.py; tar -cf app.tar app
+         umoci raw add-layer --image oci:python --tag app app.tar
+         umoci config --image oci:app --config.entrypoint python3 --config.workingdir /app; push app",
+    );
+    let call = |options: &str| {
+        format!(
+            "/mnt/client/venv/bin/python -c 'from headroom_cluster import *
+with Executor(Options(image=\"app\", requirements=\"wanted\", {options})) as it:
+    print(it.submit(lambda: __import__(\"numpy\").abs(__import__(\"helper\").VALUE)).result())'"
+        )
+    };
+    ann.fails(&call(""), "Options(no_entrypoint=True)");
+    assert_eq!(ann.out(&call("no_entrypoint=True")), "7");
+}

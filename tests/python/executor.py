@@ -1,0 +1,248 @@
+"""Uses `Executor` as a signed-in person does. `lent_servers/python_client.rs` starts the cluster."""
+
+import concurrent.futures
+import contextlib
+import functools
+import io
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+import traceback
+import unittest
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+from headroom_cluster import Client, Executor, HeadroomError, JobFailed, Options, attach
+
+
+def until(is_so: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 120
+    while not is_so():
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+
+
+def script(text: str) -> subprocess.Popen[str]:
+    program = f"import os, time\nfrom headroom_cluster import *\n{text}"
+    return subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE, text=True)
+
+
+def fail_at_first(how: Callable[[], Any]) -> int:
+    os.environ["TRIES"] = os.environ.get("TRIES", "") + "x"
+    if os.environ["TRIES"] == "x" and os.environ["HEADROOM_ATTEMPT"] == "1":
+        how()
+    return 1
+
+
+@functools.cache
+def fibonacci(number: int) -> int:
+    return number if number < 2 else fibonacci(number - 1) + fibonacci(number - 2)
+
+
+def invert(number: int) -> float:
+    return 1 / number
+
+
+def double(bound: list[int], first: list[int], second: list[int]) -> tuple[int, int]:
+    bound[0] *= 2
+    first[0] *= 2
+    return bound[0], second[0]
+
+
+# The node's Python has `statistics` and `colorsys`, and `jsonschema` is installed there.
+IMPORTS = """
+import pathlib, sys, time
+from headroom_cluster import Executor, Options
+
+sys.path.append("src")
+def origins():
+    return [getattr(__import__(name), "ORIGIN", "node") for name in ("statistics", "jsonschema", "colorsys", "helper")]
+
+with Executor(Options(directory="."), python=sys.executable) as executor:
+    print(*origins())
+    print(*executor.submit(origins).result())
+    pathlib.Path("statistics.py").write_text("ORIGIN = 'edited'")
+    executor.job.cancel()
+    while not executor._calls._is_over:
+        time.sleep(0.1)
+    # As if the store had dropped the folder.
+    sent = executor._workers.inputs._sent
+    sent.update({file: uri[:-8] + "0" * 8 for file, uri in sent.items()})
+    print(*executor.submit(origins).result())
+"""
+
+
+class Functions(unittest.TestCase):
+    def test_futures_work_with_the_standard_library(self) -> None:
+        with Executor() as executor:
+            futures = [executor.submit(invert, number=number) for number in (1, 2)]
+            self.assertEqual({it.result() for it in concurrent.futures.as_completed(futures)}, {1, 0.5})
+            self.assertEqual(list(executor.map(pow, [2, 3, 4], [3, 2])), [8, 9])
+            self.assertEqual(list(executor.map(invert, [])), [])
+            self.assertEqual(executor.submit(bytes, 20_000_000).result(), bytes(20_000_000))
+            self.assertTrue(executor.submit(time.sleep, 600).cancel())
+            self.assertRaises(concurrent.futures.TimeoutError, list, executor.map(time.sleep, [600], timeout=0.2))
+        self.assertRaises(RuntimeError, executor.submit, int)
+
+    def test_calls_share_objects_only_within_a_chunk_that_was_asked_for(self) -> None:
+        function = functools.partial(double, [1])
+        same = [[1]] * 4
+        with Executor() as executor, mock.patch("headroom_cluster._executor.MAX_MAP_ENTRIES", 2):
+            apart = executor.map(function, same, same)
+            together = executor.map(function, same, same, chunksize=2)
+            self.assertEqual(list(apart), [(2, 2)] * 4)
+            self.assertEqual(list(together), [(2, 2), (4, 4)] * 2)
+
+    def test_a_call_gets_what_a_generator_has_yielded_at_that_time(self) -> None:
+        def fill(size: int) -> Iterator[bytearray]:
+            buffer = bytearray(size)
+            for buffer[0] in range(3):
+                yield buffer
+
+        with Executor(1) as executor:
+            self.assertEqual(list(executor.map(lambda *it: sum(map(max, it)), fill(1), fill(1 << 20))), [0, 2, 4])
+
+    def test_calls_import_what_the_caller_has_imported(self) -> None:
+        Path("modules/src").mkdir(parents=True)
+        for name in ("statistics", "jsonschema", "src/colorsys", "src/helper"):
+            Path(f"modules/{name}.py").write_text("ORIGIN = 'own'")
+        printed = subprocess.check_output([sys.executable, "-c", IMPORTS], cwd="modules", text=True)
+        self.assertEqual(printed, "own own node own\n" * 3)
+
+    def test_one_job_gets_the_folder_and_each_large_object_once(self) -> None:
+        Path("once").mkdir()
+        client = Client()
+        large = os.urandom(1 << 20)
+        with mock.patch.object(client._transport, "json", wraps=client._transport.json) as calls:
+            with Executor(Options(directory="once"), client=client, max_workers=2) as executor:
+                lengths = executor.map(lambda data, number: len(data) + number, [large] * 9, range(9))
+                self.assertEqual(list(lengths), [len(large) + number for number in range(9)])
+                self.assertEqual(executor.submit(lambda data: data, data=large).result(), large)
+                futures = [executor.submit(os.getenv, "HEADROOM_INDEX") for _ in range(300)]
+        self.assertLessEqual({future.result() for future in futures}, {"0", "1"})
+        posted = [call.args[1] for call in calls.mock_calls if call.args[0] == "POST"]
+        # The folder, the workers' code and the argument.
+        self.assertEqual((posted.count("/v1/jobs"), posted.count("/v1/inputs")), (1, 3))
+        futures[0].job.wait()
+
+    def test_output_comes_while_a_call_runs_and_stays_in_the_logs(self) -> None:
+        with contextlib.redirect_stdout(io.StringIO()) as printed, Executor(1) as executor:
+            future = executor.submit(exec, "import time; print('größe'); time.sleep(600)")
+            until(lambda: printed.getvalue() == "größe\n" and future.running())
+            future.cancel()
+            self.assertEqual(executor.submit(int).result(), 0)
+        future.job.wait()
+        self.assertEqual(future.job.logs(), "größe\n")
+
+    def test_a_flood_of_output_is_cut(self) -> None:
+        with contextlib.redirect_stdout(io.StringIO()) as printed, self.assertWarnsRegex(UserWarning, "left out"):
+            with Executor(1) as executor:
+                executor.submit(lambda: print("x" * (5 << 20))).result()
+        self.assertLess(len(printed.getvalue()), 5 << 20)
+
+    def test_a_script_s_helpers_and_files_work(self) -> None:
+        Path("beside").mkdir()
+        Path("beside/main.py").write_text(
+            "import argparse, pathlib, headroom_cluster as h\n"
+            "def look(): return argparse.ArgumentParser().parse_args(), __file__\n"
+            "with h.Executor(h.Options(directory='.')) as executor: print(executor.submit(look).result()[1])\n"
+        )
+        path = subprocess.check_output([sys.executable, "main.py"], cwd="beside", text=True)
+        self.assertRegex(path, "^/srv/state/.*/main.py$")
+        with Executor(1) as executor:
+            self.assertEqual(executor.submit(fibonacci, 90).result(), fibonacci(90))
+            self.assertIn(executor.submit(lambda: Client().job(os.environ["HEADROOM_JOB"]).state()).result(), "running")
+
+    def test_an_error_of_this_machine_cancels_no_job(self) -> None:
+        with mock.patch("headroom_cluster._reader._unpickle", side_effect=OSError("disk failure")):
+            with self.assertWarnsRegex(UserWarning, "goes on"), Executor(name="unread") as executor:
+                self.assertRaisesRegex(OSError, "disk failure", list, executor.map(abs, [-1, -2]))
+        self.assertEqual(list(attach("unread")), [1, 2])
+        Client().job("unread").cancel()
+
+    def test_an_exception_comes_in_its_place_with_its_traceback(self) -> None:
+        with Executor() as executor:
+            results = executor.map(invert, [1, 2, 4, 0, 5], chunksize=2)
+            self.assertEqual([next(results) for _ in range(3)], [1, 0.5, 0.25])
+            with self.assertRaises(ZeroDivisionError) as raised:
+                next(results)
+            self.assertIn("in invert\n    return 1 / number", "".join(traceback.format_exception(raised.exception)))
+            self.assertRaisesRegex(TypeError, "pickle", executor.submit(lambda: threading.Lock()).result)
+            self.assertRaisesRegex(HeadroomError, "middle of a call", executor.submit(os._exit, 0).result)
+            self.assertRaises(JobFailed, executor.submit(os._exit, 9).result)
+        assert executor.job
+        self.assertRaisesRegex(JobFailed, "4 of its . calls have failed", executor.job.wait)
+
+
+class Failures(unittest.TestCase):
+    def test_a_crash_fails_only_its_call_and_has_its_cause(self) -> None:
+        with Executor(Options(memory_mib=200, max_time_s=30), max_workers=1, output=False) as executor:
+            before = [executor.submit(int, number) for number in range(20)]
+            crashes: dict[str, concurrent.futures.Future[Any]] = {
+                "ran out of memory": executor.submit(lambda: b"x" * (500 << 20)),
+                "signal 11(.|\n)*Segmentation fault": executor.submit(signal.raise_signal, signal.SIGSEGV),
+            }
+            after = executor.map(lambda number: number or os.abort(), [1, 2, 0])
+            self.assertEqual([future.result() for future in before], list(range(20)))
+            for cause, future in crashes.items():
+                self.assertRaisesRegex(JobFailed, cause, future.result)
+            self.assertEqual([next(after), next(after)], [1, 2])
+            self.assertRaisesRegex(JobFailed, "input 2 of the map", next, after)
+            with self.assertWarnsRegex(UserWarning, "lack of memory"):
+                executor.submit(os.system, "perl -e '$x = 1; $x x= 500 << 20'").result()
+
+    def test_the_time_limit_is_for_each_call(self) -> None:
+        with Executor(Options(max_time_s=5), max_workers=1) as executor:
+            endless = executor.submit(time.sleep, 600)
+            self.assertEqual(len(list(executor.map(time.sleep, [1] * 6))), 6)
+            with self.assertRaises(JobFailed) as raised:
+                endless.result()
+        self.assertEqual(raised.exception.exit_code, 124)
+
+    def test_crashes_and_named_exceptions_use_retries(self) -> None:
+        for how, retried in ((os.abort, ()), (lambda: open("absent"), (OSError,))):
+            with Executor(Options(retries=1), max_workers=1, retry_on=retried, output=False) as executor:
+                self.assertEqual(executor.submit(fail_at_first, how).result(), 1)
+        with Executor(Options(retries=1), max_workers=1) as executor:
+            self.assertRaises(OSError, executor.submit(fail_at_first, lambda: open("absent")).result)
+
+    def test_workers_that_cannot_start_fail_all_calls(self) -> None:
+        with Executor(python="no-such-python") as executor:
+            for future in [executor.submit(int) for _ in range(9)]:
+                self.assertRaisesRegex(JobFailed, "no worker can start.*no-such-python", future.result)
+
+    def test_another_process_gets_the_results_of_one_that_was_killed(self) -> None:
+        owner = script(
+            "values = Executor(2, name='orphan').map(lambda it: time.sleep(0.3) or -it, range(20))\n"
+            "print(next(values)); time.sleep(600)"
+        )
+        with owner:
+            assert owner.stdout
+            owner.stdout.readline()
+            owner.kill()
+        self.assertEqual(list(attach("orphan")), [-number for number in range(20)])
+        Client().job("orphan").cancel()
+
+    def test_ctrl_c_cancels_the_job(self) -> None:
+        owner = script("with Executor(name='stopped') as it: it.submit(exec, 'print(1); import time; time.sleep(600)')")
+        with owner:
+            assert owner.stdout
+            owner.stdout.readline()
+            owner.send_signal(signal.SIGINT)
+        self.assertRaisesRegex(JobFailed, "cancelled", Client().job("stopped").wait)
+        self.assertRaisesRegex(HeadroomError, "no calls", attach, "stopped")
+
+    def test_a_job_that_is_killed_fails_its_calls(self) -> None:
+        with Executor(1) as executor:
+            future = executor.submit(time.sleep, 600)
+            until(future.running)
+            future.job.cancel()
+            self.assertRaisesRegex(JobFailed, "cancelled", future.result)
+
+
+unittest.main()

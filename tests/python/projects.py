@@ -1,0 +1,115 @@
+"""Executors in projects whose packages the nodes lack. `lent_servers/python_client.rs` starts the cluster."""
+
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+WHEELS = "/mnt/client/wheels"
+PYPROJECT = """
+[project]
+name = "model"
+version = "1"
+description = "A package with the layout src/"
+dependencies = ["numpy"]
+[build-system]
+requires = ["flit_core"]
+build-backend = "flit_core.buildapi"
+"""
+
+
+def run(folder: Path, code: str) -> subprocess.CompletedProcess[str]:
+    program = f"from headroom_cluster import *\n{code}"
+    return subprocess.run([sys.executable, "-c", program], cwd=folder, text=True, capture_output=True)
+
+
+def evaluate(folder: Path, expression: str, options: str = "") -> subprocess.CompletedProcess[str]:
+    call = f"it.submit(eval, {expression!r}, {{}})"
+    return run(folder, f"with Executor(Options({options})) as it: print({call}.result())")
+
+
+class Projects(unittest.TestCase):
+    def project(self, files: dict[str, str]) -> Path:
+        folder = Path(tempfile.mkdtemp(dir=Path.home()))
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
+        return folder
+
+    def expect(self, done: subprocess.CompletedProcess[str], output: str) -> None:
+        self.assertEqual(done.stdout.strip(), output, done.stderr)
+
+    def test_it_needs_no_setting_and_also_works_in_a_subfolder(self) -> None:
+        folder = self.project({".git/HEAD": "", "base.txt": "joblib", "notes/data": "7", "notes/.env": "secret"})
+        (folder / "requirements.txt").write_text("-r base.txt\r\n", encoding="utf-16")
+        expression = "__import__('joblib').__name__ + open('data').read()"
+        self.expect(evaluate(folder / "notes", expression), "joblib7")
+        self.assertIn("without hidden and ignored files", evaluate(folder / "notes", "open('.env')").stderr)
+        (folder / "base.txt").write_text("flit_core")
+        self.assertIn("Name the package in requirements.txt", evaluate(folder / "notes", expression).stderr)
+
+    def test_the_project_of_a_lock_file_is_that_of_each_snapshot(self) -> None:
+        folder = self.project({"pyproject.toml": PYPROJECT, "src/model/__init__.py": ""})
+        lock = ["/mnt/client/venv/bin/uv", "lock", "--quiet", "--no-index", "--find-links", WHEELS]
+        subprocess.run(lock, cwd=folder, check=True)
+        for value in ("1", "2"):
+            (folder / "src/model/__init__.py").write_text(f"import numpy; VALUE = {value}")
+            self.expect(evaluate(folder, "__import__('model').VALUE"), value)
+
+    def test_only_requirements_that_were_named_have_to_resolve(self) -> None:
+        folder = self.project({"requirements.txt": "no-such-package"})
+        for options, output in (("", "3"), ("requirements='requirements.txt'", "")):
+            done = evaluate(folder, "1 + 2", options)
+            self.expect(done, output)
+            self.assertEqual(done.stderr.count("No solution found"), 1, done.stderr)
+
+    def test_joblib_shares_arrays_and_keeps_each_call_s_changes_apart(self) -> None:
+        code = """
+import joblib, numpy, headroom_cluster.joblib
+data = numpy.ones((1000, 1000))
+def change(array, number):
+    array[0, 0] += number
+    return int(array.sum())
+with joblib.parallel_config("headroom"):
+    for _ in range(2):
+        print(*joblib.Parallel(batch_size=2)(joblib.delayed(change)(data.T, number) for number in range(3)))
+        data[1, 1] = 11
+"""
+        done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
+        self.expect(done, "1000000 1000001 1000002\n1000010 1000011 1000012")
+
+    def test_joblib_refuses_to_lose_what_a_call_writes_to_a_mapped_file(self) -> None:
+        code = """
+import joblib, numpy, headroom_cluster.joblib
+mapped = numpy.memmap("mapped", mode="w+", shape=100_000)
+mapped[0] = 7
+with joblib.parallel_config("headroom"):
+    print(*joblib.Parallel()([joblib.delayed(numpy.sum)(mapped)]))
+    for target in (mapped, mapped[::2], numpy.asarray(mapped)[:5], mapped + 1):
+        try:
+            print(*joblib.Parallel()([joblib.delayed(lambda: target.fill(1))()]))
+        except ValueError as error:
+            print("read-only" in str(error))
+"""
+        self.expect(run(self.project({"requirements.txt": "numpy\njoblib"}), code), "7\nTrue\nTrue\nTrue\nNone")
+
+    def test_an_edit_of_a_local_package_is_installed(self) -> None:
+        project = "[project]\nname = 'top'\nversion = '1'\ndependencies = ['model']\n"
+        files = {
+            "pyproject.toml": project + "[tool.uv.sources]\nmodel = { path = 'lib' }",
+            "of_wheels.txt": "--find-links wheels\nmodel",
+            "lib/pyproject.toml": PYPROJECT,
+            "lib/src/model/__init__.py": "",
+        }
+        folder = self.project(files)
+        build = [sys.executable, "-m", "flit_core.wheel", "--outdir", "wheels", "lib"]
+        for value in ("1", "2"):
+            (folder / "lib/src/model/__init__.py").write_text(f"VALUE = {value}")
+            subprocess.run(build, cwd=folder, check=True, capture_output=True)
+            for file in ("pyproject.toml", "of_wheels.txt"):
+                options = f"directory='.', requirements={file!r}"
+                self.expect(evaluate(folder, "__import__('model').VALUE", options), value)
+
+
+unittest.main()

@@ -1,0 +1,139 @@
+//! Servers and shells in jobs.
+
+use headroom_tests::{LONG, ReferenceCluster};
+
+use super::with_one_node;
+
+const FLOOD: &str = "
+import socket, struct, threading
+def serve(peer):
+    kind = peer.recv(1)
+    while kind == b'f': peer.sendall(bytes(1 << 16))
+    peer.sendall(b'hello')
+    if kind == b'r': peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 0))
+    peer.close()
+server = socket.create_server(('127.0.0.1', 8888))
+print('listens', flush=True)
+while True: threading.Thread(target=serve, args=[server.accept()[0]]).start()
+";
+
+#[test]
+fn a_port_of_a_task_is_reached_only_by_its_user() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let [ann, bob] = ["ann", "bob"].map(|user| cluster.login.shell(user));
+    ann.out(
+        "head -c 3000000 /dev/urandom > data
+        headroom run -d -n lab --upload data python3 -m http.server --bind 127.0.0.1 8888",
+    );
+    let mut forward = ann.spawn("exec headroom forward lab 9000:8888");
+    forward.wait_for_output("http://127.0.0.1:9000", LONG);
+    ann.until("curl -f 127.0.0.1:9000/data | cmp - data");
+    ann.out("seq 40 | xargs -P 6 -I@ curl -sf -o /dev/null 127.0.0.1:9000/data");
+    ann.fails("headroom forward lab 9000:8888", "0:8888");
+    bob.fails("headroom forward ann/lab 0:8888", "belongs to ann");
+
+    // His own task could connect to her port, but it is not his.
+    bob.out("headroom run -d -n idle sleep 600");
+    let mut other = bob.spawn("exec headroom forward idle 9001:8888 2>&1");
+    other.wait_for_output("9001", LONG);
+    assert_ne!(bob.run("curl 127.0.0.1:9001").code, 0);
+    other.wait_for_output("nothing in the task listens on port 8888", LONG);
+}
+
+#[test]
+fn shells_see_what_a_batch_job_sees() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    let look = "echo \"$HOME $PWD $MINE $(srun hostname) job $SLURM_JOB_ID\"";
+    ann.out("mkdir project; echo 'cd ~/project; export MINE=1' >> .profile");
+    ann.write_file("~/look", &format!("{look}\n"));
+    let seen = |job: u32| format!("/home/ann /home/ann/project 1 node1 job {job}");
+
+    assert_eq!(ann.out("salloc sh ~/look"), seen(1));
+    for (job, line) in [(2, "salloc"), (3, "srun --pty bash")] {
+        let typed = format!("(cat ~/look; echo 'tty; exit 3') | script -qec '{line}' /dev/null");
+        let done = ann.run(&typed);
+        assert!(
+            done.code == 3 && done.out.contains(&seen(job)) && done.out.contains("/dev/pts/"),
+            "{done:?}"
+        );
+    }
+    assert_eq!(
+        ann.out("sacct -nXP -o State,ExitCode -j 1,2,3"),
+        "COMPLETED|0:0\nFAILED|3:0\nFAILED|3:0"
+    );
+
+    ann.out("salloc --no-shell");
+    assert_eq!(ann.out("headroom exec 4 sh ~/look"), seen(4));
+    assert_eq!(
+        ann.out("echo $MINE | srun --jobid 4 --overlap sh -c 'cat; echo $SLURM_JOB_ID'"),
+        "1\n4"
+    );
+    assert_ne!(cluster.login.shell("bob").run("srun --jobid 4 true").code, 0);
+    ann.out("scancel 4");
+    ann.until("! srun --jobid 4 true");
+
+    let shell = ann.spawn("exec salloc sleep 600");
+    ann.until("squeue -h -j 5 -o %T | grep RUNNING");
+    drop(shell);
+    ann.until("sacct -nXP -o State -j 5 | grep CANCELLED");
+}
+
+#[test]
+fn a_forwarded_connection_does_not_hold_up_others_and_a_broken_one_is_reset() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.write_file("flood.py", FLOOD);
+    ann.out("headroom run -d -n flood --upload flood.py python3 flood.py");
+    ann.until("headroom logs flood | grep listens");
+    let mut forward = ann.spawn("exec headroom forward flood 9000:8888 2>&1");
+    forward.wait_for_output("9000", LONG);
+    ann.write_file(
+        "client.py",
+        "
+import socket, time
+def ask(kind):
+    peer = socket.create_connection(('127.0.0.1', 9000), timeout=100)
+    peer.sendall(kind)
+    return peer.makefile('rb')
+stopped = [ask(b'f') for _ in range(6)]
+for peer in stopped: peer.read(1)
+time.sleep(3)
+print(ask(b'h').read())
+try: ask(b'r').read()
+except ConnectionResetError: print('reset')
+idle = [ask(b'') for _ in range(26)]
+last = ask(b'h')
+time.sleep(1)
+stopped.clear()
+print(last.read())
+",
+    );
+    assert_eq!(ann.out("python3 client.py"), "b'hello'\nreset\nb'hello'");
+    forward.wait_for_output("further ones wait", LONG);
+}
+
+#[test]
+fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("mkdir other; MINE=job salloc -N2 -n2 --no-shell");
+    let look = "sh -c 'echo $PWD $MINE $SLURMD_NODENAME $SLURM_JOB_NUM_NODES'";
+    let step = |options: &str| {
+        ann.out(&format!("cd other; MINE=caller srun --jobid 1 {options} {look} | sort"))
+    };
+    assert_eq!(step(""), "/home/ann/other caller node1 2\n/home/ann/other caller node2 2");
+    assert_eq!(step("-N1 -w node2 --export=NONE"), "/home/ann/other node2 2");
+    ann.fails("srun --jobid 1 -w absent true", "--nodelist has absent");
+    let first = ann.out("srun --jobid 1 sh -c 'test $SLURM_NODEID != 0 || hostname'");
+    assert_eq!(ann.out(&format!("headroom exec 1 {look}")), format!("/home/ann job {first} 2"));
+
+    let killed = ann.spawn("exec srun --jobid 1 sh -c 'sleep 654; true'");
+    for node in &cluster.nodes {
+        node.shell("root").until("pgrep -fx 'sleep 654'");
+    }
+    drop(killed);
+    for node in &cluster.nodes {
+        node.shell("root").until("! pgrep -fx 'sleep 654'");
+    }
+}
