@@ -15,6 +15,7 @@
 //! | the journal cannot be written | it is deleted, and a restart is as a failover |
 //! | the store loses an object | the call that needs it fails |
 
+mod access;
 mod clients;
 mod journal;
 mod objects;

@@ -1,4 +1,4 @@
-//! The queue of a [pool](crate::kinds::pool): the calls that a Python executor has submitted, the worker that has each,
+//! The queue of a [pool](crate::job::pool): the calls that a Python executor has submitted, the worker that has each,
 //! and their outcomes until the executor releases them. Payloads are text that the queue does not read.
 //!
 //! `allocator/src/api/pools.rs` lists what may fail.
@@ -12,7 +12,7 @@ mod tests;
 pub use messages::{Call, Change, Ending, Failure, Orders, Outcome, Report, Totals};
 pub use output::{Output, Text};
 
-use crate::kinds::pool::{Demand, FailedWorker, WorkerId, Workers};
+use crate::job::pool::{Demand, FailedWorker, WorkerId, Workers};
 use headroom_allocator_core::{tasks::Reason, time::Time};
 use health::Health;
 use messages::bytes_of;

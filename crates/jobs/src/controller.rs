@@ -13,9 +13,9 @@ pub(crate) use requests::may_launch;
 
 use crate::{
     context::{Action, Context, Event},
-    job::Job,
+    job::{Job, pool},
     kinds::{
-        cron, gang, pool,
+        cron, gang,
         service::{peers, replace, rollback, sizes},
     },
     lent_sizes,

@@ -5,6 +5,7 @@ mod backlog;
 mod dependency;
 mod files;
 mod launch;
+pub mod pool;
 mod record;
 mod result;
 mod times;
@@ -23,7 +24,6 @@ use crate::{
     attempt::Attempts,
     bad_nodes::NodeRecords,
     context::{Event, FileProblem, Peers},
-    kinds::pool::Pool,
     results::Results,
     rollout::Rollout,
     sizing::siblings::Siblings,
@@ -104,7 +104,7 @@ pub(crate) struct ControllerState {
     pub(crate) run_ms: BTreeMap<(AgentId, bool), u64>,
     pub(crate) last_batch: u32,
     pub(crate) siblings: Siblings,
-    pub(crate) pool: Pool,
+    pub(crate) pool: pool::Pool,
     pub(crate) rollout: Rollout,
     /// How a task has failed by its new specification.
     pub(crate) trial_failure: Option<String>,

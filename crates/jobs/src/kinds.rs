@@ -3,5 +3,4 @@
 pub mod batch;
 pub(crate) mod cron;
 pub mod gang;
-pub mod pool;
 pub mod service;

@@ -95,7 +95,7 @@ pub struct TaskSpec {
     /// What it leaves idle on lent resources is not lent again.
     #[serde(skip_serializing_if = "is_default")]
     pub holds_request: bool,
-    /// The tasks of its array are the workers of a [pool](crate::kinds::pool).
+    /// The tasks of its array are the workers of a [pool](crate::job::pool).
     #[serde(skip_serializing_if = "is_default")]
     pub is_pool: bool,
     /// It starts again after every exit, until somebody kills it.

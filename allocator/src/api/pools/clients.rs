@@ -1,6 +1,6 @@
 //! What an executor sends to its queue, and reads from it.
 
-use super::{Absence, Pool, Pools, await_change, deadline_after, objects};
+use super::{Absence, Pool, Pools, access::check_owner, await_change, deadline_after, objects};
 use crate::{access::rights::Rights, api::jobs::http::Error};
 use axum::{
     Extension, Json,
@@ -96,15 +96,6 @@ async fn find(
         Err(Absence::Finished { .. }) => Ok(Err(Phase::Closed)),
         Err(Absence::Refused(status)) => Err(status),
     }
-}
-
-/// A call runs any code as the job's user.
-pub(super) fn check_owner(rights: &Rights, pool: &Pool) -> Result<(), Status> {
-    let summary = &pool.job.summary;
-    if rights.are_all() || rights.viewer("").has_submitted(summary) {
-        return Ok(());
-    }
-    Err(Status::permission_denied(format!("the calls of {} are {}'s", summary.name, summary.owner)))
 }
 
 pub(super) async fn update(

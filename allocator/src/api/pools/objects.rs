@@ -1,6 +1,9 @@
 //! Large arguments and results. They are input files in the store, which stay while a queue names them.
 
-use super::{Pool, Pools, clients::check_owner, workers::OwnPool};
+use super::{
+    Pool, Pools,
+    access::{OwnPool, check_owner},
+};
 use crate::{
     access::rights::Rights,
     api::jobs::http::{Error, file_of},

@@ -3,7 +3,7 @@
 use super::{Pool, Pools, State, is_cancelled, lock, stopping};
 use crate::jobs::records::exit_code_of;
 use headroom_allocator_core::time::Time;
-use headroom_jobs::{job::Job, kinds::pool::Workers};
+use headroom_jobs::{job::Job, job::pool::Workers};
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -1,46 +1,15 @@
 //! The reports of workers. They prove a ticket, which gives no other right, so it also serves a job that runs as root.
 
-use super::{Pool, Pools, await_change, deadline_after, objects};
+use super::{Pools, access::OwnPool, await_change, deadline_after, objects};
 use crate::api::jobs::http::Error;
-use axum::{
-    Json, RequestPartsExt as _,
-    extract::{FromRequestParts, Path, State},
-    http::request::Parts,
-};
+use axum::{Json, extract::State};
 use headroom_jobs::{
     calls::{Orders, Report},
-    kinds::pool::WorkerId,
+    job::pool::WorkerId,
 };
-use headroom_tls::Fingerprint;
 use serde::Deserialize;
-use std::{sync::Arc, time::Instant};
+use std::time::Instant;
 use tonic::Status;
-
-const TICKET_HEADER: &str = "x-worker-ticket";
-
-/// The pool whose ticket a request has. Its body is read afterwards.
-pub(super) struct OwnPool(pub(super) Arc<Pool>);
-
-impl FromRequestParts<Pools> for OwnPool {
-    type Rejection = Error;
-
-    async fn from_request_parts(parts: &mut Parts, pools: &Pools) -> Result<Self, Error> {
-        let wrong = || Status::permission_denied("this is not the ticket of a live job");
-        let Path(number) = parts.extract::<Path<u64>>().await.map_err(|_| wrong())?;
-        let shown = parts.headers.get(TICKET_HEADER).ok_or_else(wrong)?;
-        let pool = pools.find(number).await.map_err(|absence| match Status::from(absence) {
-            status if status.code() == tonic::Code::NotFound => wrong(),
-            status => status,
-        })?;
-        // Hashes are compared, so that the time for that tells nothing.
-        let own = pool.job.ticket.as_ref().map(|ticket| Fingerprint::of(ticket.as_bytes()));
-        if own == Some(Fingerprint::of(shown.as_bytes())) {
-            Ok(Self(pool))
-        } else {
-            Err(wrong().into())
-        }
-    }
-}
 
 #[derive(Debug, Deserialize)]
 pub(super) struct WorkerRequest {

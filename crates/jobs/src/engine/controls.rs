@@ -5,8 +5,8 @@ use crate::{
     attempt::Attempt,
     context::Now,
     error::JobError,
+    job::pool::{Demand, Workers},
     job::{Job, Summary},
-    kinds::pool::{Demand, Workers},
     spec::JobSpec,
 };
 

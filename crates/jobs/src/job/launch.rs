@@ -1,9 +1,8 @@
 //! A launch that the core has: one task, or a batch of them.
 
-use super::Job;
+use super::{Job, pool};
 use crate::{
     context::Context,
-    kinds::pool,
     sizing::{Size, growth::Growth},
     starvation::Progress,
     task::{Outcome, Phase, Stop},

@@ -1,7 +1,7 @@
 //! The result of a job. This is the only place that decides one.
 
-use super::{Counts, Job, Status};
-use crate::{attempt::Attempt, context::Event, kinds::pool, task::Outcome};
+use super::{Counts, Job, Status, pool};
+use crate::{attempt::Attempt, context::Event, task::Outcome};
 use headroom_allocator_core::tasks::{Reason, TaskState};
 use serde::{Deserialize, Serialize};
 

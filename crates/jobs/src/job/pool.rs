@@ -1,11 +1,11 @@
 //! A pool is an array of workers, which take calls from a [queue](crate::calls). The queue says how many should run.
 //! However a worker exits, it can start again, and no task has a result until the pool is closed.
 
+use super::Job;
 use crate::{
     attempt::Attempt,
     context::Now,
     exit::{self, Exit},
-    job::Job,
     task::{Outcome, Phase},
 };
 use std::time::Duration;
