@@ -11,7 +11,7 @@ from typing import IO
 from urllib.parse import quote
 
 from . import _glob, _sign_in
-from ._errors import HeadroomError, Unreachable
+from ._errors import ApiError, HeadroomError, Unreachable
 from ._http import Json
 from ._inputs import Inputs, send
 from ._job import Job
@@ -86,8 +86,10 @@ class Client:
     def _cluster_has(self, field: str) -> bool:
         try:
             return bool(self._transport.json("GET", "/v1/nodes").get(field))
-        except HeadroomError:
-            # An older allocator lacks this call. Any other error shows in the next one.
+        except ApiError as error:
+            # An older allocator lacks this call, or keeps it for viewers.
+            if error.status not in (403, 404):
+                raise
             return False
 
     def _only_lends(self) -> bool:

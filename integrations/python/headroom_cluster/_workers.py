@@ -79,7 +79,6 @@ class Workers:
 
     def start(self) -> Job:
         if not self._client._cluster_has("has_pools"):
-            self._client._transport.json("GET", "/v1/jobs", {"page_size": 1})
             raise HeadroomError("this executor needs an allocator of 0.13 or later; upgrade it, or install 0.12 here")
         if self.inputs.is_sent():
             try:

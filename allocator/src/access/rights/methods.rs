@@ -152,13 +152,14 @@ const METHODS: [(&str, Need); 86] = [
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "/metrics",
     "/page",
     "/api/v1",
     "/v1/events",
     "/v1/jobs",
     "/v1/inputs",
+    "/v1/nodes",
     "/v1/pools",
     "/v1/queue",
     "/v1/usage",
