@@ -54,6 +54,15 @@ CASES = [
         ("leaves out b.csv, data/other, secret.env;",),
     ),
     Case(
+        "the user's rules for all repositories count in one",
+        """create a.key b.key top sub/top; export XDG_CONFIG_HOME=$(mktemp -d); mkdir $XDG_CONFIG_HOME/git
+        printf '*.key\\n/top\\n' > $XDG_CONFIG_HOME/git/ignore; ln -s ~/.config/headroom $XDG_CONFIG_HOME
+        echo '!b.key' > .gitignore; sent --dir .; git init -q; sent --dir .
+        echo top > .git/named; git config core.excludesFile .git/named; sent --dir .""",
+        ".gitignore a.key b.key sub/top top .gitignore b.key sub/top .gitignore a.key b.key",
+        ("leaves out a.key, top;",),
+    ),
+    Case(
         "the nearest rule decides, also without a repository",
         r"""create top sub/top build/a sub/build/a sub/build/a.key lib/build x/y/z.log x/keep.log a1 ab '#a' .env
         printf '%s\r\n' '# .env' /top build/ '*.key ' 'x/**/*.log' '!keep.log' 'a[!b-z]' '\#a' > .gitignore

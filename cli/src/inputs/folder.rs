@@ -1,6 +1,7 @@
 //! Folders of this machine: those that are sent to a task, and those without which a program does not work.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -36,8 +37,13 @@ impl Folder {
 
     /// What a checkout of the folder would have, and new files.
     pub(super) fn checkout(root: &Path, name: &Path) -> io::Result<Self> {
+        let root = &root.join(".").canonicalize()?;
         let mut folder = Self::walk(root, name, |walk| {
             walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
+            if let Some(file) = global_ignore_file(root) {
+                // Git also goes on if it cannot read that.
+                let _ = walk.current_dir(root).add_ignore(file);
+            }
             walk.filter_entry(|entry| entry.file_name() != ".git")
         })?;
         // Git ignores no file that it tracks. Without Git or a repository there are none.
@@ -67,7 +73,7 @@ impl Folder {
     fn walk(
         root: &Path,
         name: &Path,
-        filter: fn(&mut WalkBuilder) -> &mut WalkBuilder,
+        filter: impl FnOnce(&mut WalkBuilder) -> &mut WalkBuilder,
     ) -> io::Result<Self> {
         let root = root.join(".").canonicalize()?;
         let mut entries = BTreeMap::new();
@@ -154,6 +160,19 @@ impl Folder {
     pub(super) fn listing(&self) -> io::Result<Listing> {
         Ok(Listing::of_input(&self.root, &self.name, self.entries.keys())?)
     }
+}
+
+/// The user's rules for all repositories. `None`: the folder is in no repository.
+fn global_ignore_file(root: &Path) -> Option<PathBuf> {
+    root.ancestors().find(|dir| dir.join(".git").exists())?;
+    let mut git = Command::new("git");
+    git.args(["config", "--path", "core.excludesFile"]).current_dir(root);
+    let named = git.output().map(|output| output.stdout).unwrap_or_default();
+    if !named.is_empty() {
+        return Some(root.join(OsStr::from_bytes(named.trim_ascii_end())));
+    }
+    let config = env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
+    Some(config.or_else(|| Some(env::home_dir()?.join(".config")))?.join("git/ignore"))
 }
 
 fn leads_out(link: &Path, target: &Path) -> bool {

@@ -25,6 +25,15 @@ class IgnoreRules:
     of_gitignore: tuple[Rule, ...] = ()
     of_exclude: tuple[Rule, ...] = ()
 
+    @classmethod
+    def of_user(cls, root: Path) -> "IgnoreRules":
+        """Those for all repositories, if the folder is in one."""
+        if not any((folder / ".git").exists() for folder in (root, *root.parents)):
+            return cls()
+        named = os.fsdecode(_git(root, "config", "--path", "core.excludesFile")).rstrip()
+        usual = os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "git/ignore")
+        return cls(of_exclude=tuple(_read(root, named or usual)))
+
     def enter(self, folder: Path) -> "IgnoreRules":
         return IgnoreRules(
             (*_read(folder, ".gitignore"), *self.of_gitignore), (*_read(folder, ".git/info/exclude"), *self.of_exclude)
@@ -41,12 +50,15 @@ class IgnoreRules:
 
 def tracked_despite_rules(root: Path) -> list[Path]:
     """Git ignores no file that it tracks. Without Git or a repository there are none."""
-    command = ["git", "-c", "core.fsmonitor=", "ls-files", "-z", "--cached", "--ignored", "--exclude-standard"]
-    try:
-        listed = subprocess.run(command, cwd=root, stdin=subprocess.DEVNULL, capture_output=True).stdout
-    except OSError:
-        return []
+    listed = _git(root, "-c", "core.fsmonitor=", "ls-files", "-z", "--cached", "--ignored", "--exclude-standard")
     return [Path(os.fsdecode(name)) for name in listed.split(b"\0") if name]
+
+
+def _git(root: Path, *arguments: str) -> bytes:
+    try:
+        return subprocess.run(["git", *arguments], cwd=root, stdin=subprocess.DEVNULL, capture_output=True).stdout
+    except OSError:
+        return b""
 
 
 def _read(folder: Path, name: str) -> list[Rule]:
