@@ -25,6 +25,8 @@ from typing import Any
 UV_VERSION = "0.14.0"
 FAILURE_KEPT_S = 10
 MAX_MESSAGE_CHARS = 3000
+# A job keeps about so much of the reason for which a task has failed.
+MAX_REASON_CHARS = 350
 DOWNLOAD_TIMEOUT_S = 60
 PROJECT_FILES = ("pyproject.toml", "setup.py", "setup.cfg", ".python-version", "uv.toml")
 # uv does not read pip's settings, by which most sites name their mirror.
@@ -36,6 +38,7 @@ OF_PIP = {
     "no-index": "HEADROOM_NO_INDEX",
 }
 LINKS = r"(?m)^\s*(?:-f|--find-links)[=\s]*(\S+)"
+LOCAL_URL = r"""@\s*(?:\{root:uri\}/|file:(?://)?|(?=\./))([^\s"';]+)"""
 SANDBOX = "__import__('os').environ.get('MESOS_SANDBOX', '.')"
 
 
@@ -46,7 +49,10 @@ class BuildError(Exception):
 def read_text(path: Path) -> str:
     # PowerShell redirects `pip freeze` as UTF-16.
     data = path.read_bytes()
-    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    # As uv does it. The sandbox is another one for each task.
+    variables = {**os.environ, "PROJECT_ROOT": ".", "PWD": "."}
+    return re.sub(r"\$\{(\w+)\}", lambda found: variables.get(found[1], found[0]), text).replace("file:///./", "./")
 
 
 def contents(path: Path) -> Iterator[Path]:
@@ -65,12 +71,11 @@ def local_packages(file: Path) -> Iterator[tuple[bool, Path]]:
             for path in re.findall(r"""\b(?:path|url)\s*=\s*["']([^"']+)""", line):
                 yield bool(re.search(r"editable\s*=\s*true", line)), file.parent / path
         links = "".join(re.findall(r"find-links\s*=\s*\[([^\]]*)", text))
-        for path in re.findall(r"""["']([^"']+)""", links) + re.findall(r"(?:ROOT|root:uri)\}/([^\s\"';]+)", text):
+        for path in re.findall(r"""["']([^"']+)""", links) + re.findall(LOCAL_URL, text):
             yield False, file.parent / path
-    else:
+    elif file.name not in PROJECT_FILES:
         for path in re.findall(LINKS, text):
             yield from ((False, folder / re.sub("^file:", "", path)) for folder in (file.parent, Path()))
-        text = re.sub(r"(///)?\$\{(PROJECT_ROOT|PWD)\}", ".", text)
         named = re.findall(r"(?m)^\s*(-e|--editable)?[=\s]*(?:[\w.-]+\s*@\s*)?(?:file:)?([\w./][^\s\[;#]*)", text)
         for flag, path in named:
             if flag or re.search(r"^\.|/|\.(whl|gz|zip)$", path):
@@ -85,9 +90,13 @@ def sources(file: Path, seen: set[Path]) -> Iterator[Path]:
     yield file
     for name in re.findall(r"(?m)^\s*(?:-[rc]|--requirement|--constraint)[=\s]*(\S+)", read_text(file)):
         yield from sources(file.parent / name, seen)
+    if file.name in PROJECT_FILES:
+        # Its dependencies may be in such a file.
+        for name in re.findall(r"[\w./-]+\.(?:txt|in)\b", read_text(file)):
+            yield from sources(file.parent / name, seen)
     for is_editable, path in [(True, file.parent), *dict.fromkeys(local_packages(file))]:
         for name in PROJECT_FILES:
-            yield from sources(path / name, seen) if name.endswith(".toml") else contents(path / name)
+            yield from sources(path / name, seen)
         if not is_editable:
             yield from contents(path)
 
@@ -113,6 +122,8 @@ def key_of(order: dict[str, Any], file: Path) -> str:
     links = {**settings_of_pip(), **os.environ}.get("UV_FIND_LINKS", "").split(",")
     for path in [*sources(file, set()), *(it for link in links if link for it in contents(Path(link)))]:
         digest.update(f"{path!a} {path.stat().st_size}".encode())
+        if path.suffix in (".txt", ".in", ".toml") and b"${" in path.read_bytes():
+            digest.update(read_text(path).encode())
         if path.is_absolute():
             # It is not sent anew for each task, and may be one of a site's many wheels.
             digest.update(str(path.stat().st_mtime_ns).encode())
@@ -195,10 +206,13 @@ def install(order: dict[str, Any], file: Path, venv: Path) -> None:
     uv = [find_uv(venv.parent.parent, file, variables), "--quiet"]
     python = ["--python", order["python"]] if order["python"] else []
     no_index = ["--no-index"] if variables.get("HEADROOM_NO_INDEX", "").lower() in ("1", "true", "yes") else []
+    # uv's cache takes a wheel of an index for the same as long as its name is.
+    links = [*(path for _, path in local_packages(file)), *map(Path, variables.get("UV_FIND_LINKS", "").split(","))]
+    refresh = ["--refresh"] if any(path.is_absolute() and path.is_dir() for path in links) else []
     if file.name == "uv.lock":
-        commands = [[*uv, "sync", "--frozen", *no_index, "--project", str(file.parent), *python]]
+        commands = [[*uv, "sync", "--frozen", *refresh, *no_index, "--project", str(file.parent), *python]]
     else:
-        commands = [[*uv, "venv", *python, str(venv)], [*uv, "pip", "install", *no_index, "-r", str(file)]]
+        commands = [[*uv, "venv", *python, str(venv)], [*uv, "pip", "install", *refresh, *no_index, "-r", str(file)]]
     for command in commands:
         done = subprocess.run(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         message = done.stdout.decode(errors="replace").strip()
@@ -291,7 +305,12 @@ def main() -> None:
     try:
         answer = {"kind": "path", "text": str(provide(order))}
     except Exception as error:
-        answer = {"kind": "problem", "text": f"cannot install {order['file']}: {str(error)[-MAX_MESSAGE_CHARS:]}"}
+        message = str(error)[-MAX_MESSAGE_CHARS:]
+        if len(message) > MAX_REASON_CHARS and not order["is_optional"]:
+            print(message, file=sys.stderr)
+            ending = message[-MAX_REASON_CHARS:].split(None, 1)[-1]
+            message = f"the task's stderr has the whole message, which ends: {ending}"
+        answer = {"kind": "problem", "text": f"cannot install {order['file']}: {message}"}
     print("\n" + json.dumps(answer))
 
 
