@@ -19,14 +19,15 @@ use crate::{
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{
-    CancelJobRequest, JobRecord, TaskState, WaitJobRequest, exec_input::Input,
+    CancelJobRequest, JobRecord, Reason, TaskState, WaitJobRequest, exec_input::Input,
 };
 use nix::sys::signal::Signal;
 use std::{
     env,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     io::{self, IsTerminal as _},
     os::unix::process::CommandExt as _,
+    path::Path,
     process,
     time::Duration,
 };
@@ -43,6 +44,9 @@ while :; do sleep 86400 & wait $!; done
 "#;
 const EXIT_CODE_FILE: &str = "exit-code";
 const CANNOT_EXEC: &str = "cannot run `headroom exec`";
+const SHELLS: [&str; 6] = ["bash", "csh", "fish", "sh", "tcsh", "zsh"];
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 /// For a job whose script was told to exit.
@@ -122,7 +126,9 @@ async fn explain_end(cluster: &Cluster, job: Option<JobRecord>) -> Result<Option
     };
     let number = job.record.number;
     let row = Filter::default().rows(cluster, vec![job]).await?.pop().ok_or(Error::UnknownJob)?;
-    let message = row.attempt.map(|it| it.message).unwrap_or_default();
+    let attempt = row.attempt.unwrap_or_default();
+    let message =
+        if attempt.reason() == Reason::Preempted { "it was preempted" } else { &attempt.message };
     let text = format!("job {number} is {}; {message}", row.state.long());
     Ok(Some(text.trim_end_matches([';', ' ']).to_owned()))
 }
@@ -162,10 +168,21 @@ pub(crate) async fn attend(
     name: &str,
 ) -> Result<u8, Error> {
     let task = task_id(job, None, 0);
-    let command = exec_command(job, &task, io::stdin().is_terminal());
-    let status = Command::from(command).args(argv).kill_on_drop(true).status().await;
-    let code = status.map_err(Error::io(CANNOT_EXEC))?.code().map_or(1, exit_code::of_exit);
-    let is_told = finish(cluster, job, &task, code).await.is_ok();
+    let has_terminal = io::stdin().is_terminal();
+    let is_shell = has_terminal && matches!(argv, [program] if is_shell(program));
+    let (code, is_told) = loop {
+        let mut command = Command::from(exec_command(job, &task, has_terminal));
+        let status = command.args(argv).kill_on_drop(true).status().await;
+        let code = status.map_err(Error::io(CANNOT_EXEC))?.code().map_or(1, exit_code::of_exit);
+        if !leave_exit_code(cluster, job, &task, code).await {
+            break (code, false);
+        }
+        if code != exit_code::UNKNOWN || !is_shell {
+            break (code, tell_to_exit(cluster, job, &task).await.is_ok());
+        }
+        note(&format!("{name}: job {} goes on, with a new shell", job.number));
+        sleep(RECONNECT_PAUSE).await;
+    };
     let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(EXIT_TIMEOUT_MS) };
     let found = cluster.call(async |client| client.jobs().wait_job(wait.clone()).await).await?;
     let why = explain_end(cluster, found.job).await?.ok_or(Error::Exit(code))?;
@@ -175,8 +192,27 @@ pub(crate) async fn attend(
     Ok(code)
 }
 
-async fn finish(cluster: &Cluster, job: &JobRecord, task: &str, code: u8) -> Result<(), Error> {
-    write_file(cluster, job, task, EXIT_CODE_FILE, format!("{code}\n").into()).await?;
+fn is_shell(program: &OsStr) -> bool {
+    program == shell()
+        || Path::new(program).file_name().is_some_and(|name| SHELLS.iter().any(|it| name == *it))
+}
+
+/// Waits for an agent or allocator that restarts. Returns false if the job has finished, or they stay away.
+async fn leave_exit_code(cluster: &Cluster, job: &JobRecord, task: &str, code: u8) -> bool {
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
+    while write_file(cluster, job, task, EXIT_CODE_FILE, format!("{code}\n").into()).await.is_err()
+    {
+        let found = cluster.get(selector(job, None), false).await;
+        let has_finished = found.is_ok_and(|it| it.job.is_none_or(|job| job.state().is_final()));
+        if has_finished || Instant::now() > deadline {
+            return false;
+        }
+        sleep(RECONNECT_PAUSE).await;
+    }
+    true
+}
+
+async fn tell_to_exit(cluster: &Cluster, job: &JobRecord, task: &str) -> Result<(), Error> {
     let signal = [Signal::SIGUSR1.to_string(), Target::Batch.word().to_owned()];
     let command = node::command(node::SIGNAL, signal);
     cluster.exec(job, task.to_owned(), command, mpsc::channel(1).1).await.map(drop)

@@ -137,3 +137,18 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
         node.shell("root").until("! pgrep -fx 'sleep 654'");
     }
 }
+
+#[test]
+fn an_interactive_job_outlasts_restarts_and_says_that_it_was_preempted() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let line = "echo 'echo shell $(echo >> shells; wc -l < shells) of $SLURM_JOB_ID' > .bashrc
+        sleep 600 | SHELL=/bin/bash script -qec salloc /dev/null";
+    let mut salloc = cluster.login.shell("ann").spawn(line);
+    salloc.wait_for_output("shell 1 of 1", LONG);
+    cluster.join(0, "");
+    salloc.wait_for_output("shell 2 of 1", LONG);
+    cluster.start_allocator();
+    salloc.wait_for_output("shell 3 of 1", LONG);
+    cluster.operator().out("headroom lending off");
+    salloc.wait_for_output("job 1 is FAILED; it was preempted", LONG);
+}
