@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import dataclasses
 import functools
 import io
 import os
@@ -42,6 +43,22 @@ def fail_at_first(how: Callable[[], Any]) -> int:
 @functools.cache
 def fibonacci(number: int) -> int:
     return number if number < 2 else fibonacci(number - 1) + fibonacci(number - 2)
+
+
+@dataclasses.dataclass
+class Model:
+    weights: list[int]
+    words: list[str]
+
+
+class OutOfRange(ValueError):
+    def __init__(self, low: int, high: int) -> None:
+        super().__init__(f"{low} to {high}")
+        self.low = low
+
+    @classmethod
+    def throw(cls) -> None:
+        raise cls(1, 2)
 
 
 def invert(number: int) -> float:
@@ -92,11 +109,31 @@ class Functions(unittest.TestCase):
     def test_calls_share_objects_only_within_a_chunk_that_was_asked_for(self) -> None:
         function = functools.partial(double, [1])
         same = [[1]] * 4
-        with Executor() as executor, mock.patch("headroom_cluster._executor.MAX_MAP_ENTRIES", 2):
+        with Executor() as executor, mock.patch("headroom_cluster._map_chunks.MAX_MAP_ENTRIES", 2):
             apart = executor.map(function, same, same)
             together = executor.map(function, same, same, chunksize=2)
             self.assertEqual(list(apart), [(2, 2)] * 4)
             self.assertEqual(list(together), [(2, 2), (4, 4)] * 2)
+
+    def test_arguments_that_refer_to_each_other_still_do_and_are_sent_once(self) -> None:
+        def train(model: Model, optimizer: dict[str, Any], steps: int) -> int:
+            optimizer["weights"][0] += steps
+            return model.weights[0]
+
+        model = Model([0], [str(number) for number in range(20_000)])
+        optimizer = {"weights": model.weights}
+        client = Client()
+        with Executor(1, client=client) as executor:
+            self.assertEqual(executor.submit(train, model, optimizer, 3).result(), 3)
+            with mock.patch.object(client._transport, "json", wraps=client._transport.json) as calls:
+                self.assertEqual(list(executor.map(train, [model] * 9, [optimizer] * 9, range(9))), list(range(9)))
+            self.assertLessEqual([call.args[1] for call in calls.mock_calls].count("/v1/inputs"), 1)
+            self.assertEqual(list(executor.map(train, iter([model]), iter([optimizer]), [4])), [4])
+            self.assertEqual(list(executor.map(functools.partial(train, model), [optimizer] * 2, [5, 6])), [5, 6])
+            with mock.patch.object(client._transport, "json", wraps=client._transport.json) as calls:
+                others = [Model([number], []) for number in range(9)]
+                self.assertEqual(len(list(executor.map(lambda *_: Model, [model] * 9, others))), 9)
+            self.assertLessEqual([call.args[1] for call in calls.mock_calls].count("/v1/inputs"), 2)
 
     def test_a_call_gets_what_a_generator_has_yielded_at_that_time(self) -> None:
         def fill(size: int) -> Iterator[bytearray]:
@@ -132,6 +169,7 @@ class Functions(unittest.TestCase):
 
     def test_output_comes_while_a_call_runs_and_stays_in_the_logs(self) -> None:
         with contextlib.redirect_stdout(io.StringIO()) as printed, Executor(1) as executor:
+            executor.submit(lambda: sys.stdout.close())
             future = executor.submit(exec, "import time; print('größe'); time.sleep(600)")
             until(lambda: printed.getvalue() == "größe\n" and future.running())
             future.cancel()
@@ -172,11 +210,14 @@ class Functions(unittest.TestCase):
             with self.assertRaises(ZeroDivisionError) as raised:
                 next(results)
             self.assertIn("in invert\n    return 1 / number", "".join(traceback.format_exception(raised.exception)))
+            with self.assertRaisesRegex(OutOfRange, "^1 to 2$") as custom:
+                executor.submit(OutOfRange.throw).result()
+            self.assertEqual(custom.exception.low, 1)
             self.assertRaisesRegex(TypeError, "pickle", executor.submit(lambda: threading.Lock()).result)
             self.assertRaisesRegex(HeadroomError, "middle of a call", executor.submit(os._exit, 0).result)
             self.assertRaises(JobFailed, executor.submit(os._exit, 9).result)
         assert executor.job
-        self.assertRaisesRegex(JobFailed, "4 of its . calls have failed", executor.job.wait)
+        self.assertRaisesRegex(JobFailed, "5 of its . calls have failed", executor.job.wait)
 
 
 class Failures(unittest.TestCase):
@@ -218,15 +259,29 @@ class Failures(unittest.TestCase):
 
     def test_another_process_gets_the_results_of_one_that_was_killed(self) -> None:
         owner = script(
-            "values = Executor(2, name='orphan').map(lambda it: time.sleep(0.3) or -it, range(20))\n"
+            "pool = Executor(2, name='orphan'); values = pool.map(lambda it: time.sleep(0.3) or -it, range(20))\n"
+            "pool.submit(divmod, 1, 0); pool.submit(abs, 7)\n"
             "print(next(values)); time.sleep(600)"
         )
         with owner:
             assert owner.stdout
             owner.stdout.readline()
             owner.kill()
-        self.assertEqual(list(attach("orphan")), [-number for number in range(20)])
+        self.assertRaises(ZeroDivisionError, list, attach("orphan"))
+        *values, error, last = attach("orphan", return_exceptions=True)
+        self.assertEqual((values, type(error), last), ([-number for number in range(20)], ZeroDivisionError, 7))
         Client().job("orphan").cancel()
+
+    def test_the_results_of_a_map_stay_until_the_program_has_read_them(self) -> None:
+        with Executor(1, name="unseen") as executor:
+            executor.submit(int).result()
+            values = executor.map(abs, [-1, -2])
+            for _ in range(3):
+                executor.submit(int).result()
+            with self.assertWarnsRegex(UserWarning, "left out"):
+                self.assertEqual(list(attach("unseen"))[:2], [1, 2])
+            self.assertEqual(list(values), [1, 2])
+            until(lambda: executor._calls and not executor._calls._batches)
 
     def test_ctrl_c_cancels_the_job(self) -> None:
         owner = script("with Executor(name='stopped') as it: it.submit(exec, 'print(1); import time; time.sleep(600)')")

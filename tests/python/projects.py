@@ -1,5 +1,6 @@
 """Executors in projects whose packages the nodes lack. `lent_servers/python_client.rs` starts the cluster."""
 
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -79,6 +80,15 @@ with joblib.parallel_config("headroom"):
         done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
         self.expect(done, "1000000 1000001 1000002\n1000010 1000011 1000012")
 
+    def test_joblib_keeps_to_n_jobs(self) -> None:
+        code = """
+import joblib, time, headroom_cluster.joblib
+with joblib.parallel_config("headroom"):
+    spans = joblib.Parallel(2)(joblib.delayed(lambda: (time.time(), time.sleep(1) or time.time()))() for _ in range(12))
+print(len(spans), max(sum(start <= at < end for start, end in spans) for at, _ in spans) <= 2)
+"""
+        self.expect(run(self.project({"requirements.txt": "joblib"}), code), "12 True")
+
     def test_joblib_refuses_to_lose_what_a_call_writes_to_a_mapped_file(self) -> None:
         code = """
 import joblib, numpy, headroom_cluster.joblib
@@ -107,8 +117,11 @@ with joblib.parallel_config("headroom"):
         for value in ("1", "2"):
             (folder / "lib/src/model/__init__.py").write_text(f"VALUE = {value}")
             subprocess.run(build, cwd=folder, check=True, capture_output=True)
-            for file in ("pyproject.toml", "of_wheels.txt"):
-                options = f"directory='.', requirements={file!r}"
+            (wheel,) = (folder / "wheels").iterdir()
+            (folder / "of_variable.txt").write_text("./${FOLDER}/" + wheel.name)
+            shutil.copytree(folder / "wheels", folder / f"wheels{value}")
+            for file in ("pyproject.toml", "of_wheels.txt", "of_variable.txt"):
+                options = f"directory='.', requirements={file!r}, env={{'FOLDER': 'wheels{value}'}}"
                 self.expect(evaluate(folder, "__import__('model').VALUE", options), value)
 
 

@@ -26,7 +26,7 @@ QUIET_WAIT_S = 5
 PAUSE_S = 0.5
 MAX_REQUEST_CALLS = 1000
 MAX_REQUEST_BYTES = 4 << 20
-# The queue keeps the results of a map until that has finished, for `attach`. Above this size they go earlier.
+# For `attach`, the queue keeps the results of a map until the program has read all. Above this size they go earlier.
 MAX_KEPT_BYTES = 256 << 20
 MAX_KNOWN_URIS = 100_000
 
@@ -55,6 +55,18 @@ class Call:
     batch: tuple[int, int] = (0, 0)
 
 
+@dataclass
+class _Batch:
+    """A map, or a single call."""
+
+    open_count: int
+    is_read: bool
+    """The program has got its results, or wants none."""
+    kept: list[int] = field(default_factory=list)
+    """The calls whose results the queue keeps."""
+    kept_bytes: int = 0
+
+
 class Calls:
     def __init__(self, start_job: Callable[[], Job], *, prints_output: bool) -> None:
         self._start_job = start_job
@@ -66,8 +78,8 @@ class Calls:
         self._last_id = 0
         self._open: dict[int, Call] = {}
         self._unsent: deque[Call] = deque()
-        # By batch: how many of its calls are open, and the IDs of those whose results the queue keeps.
-        self._batches: dict[tuple[int, int], tuple[int, list[int], int]] = {}
+        self._batches: dict[tuple[int, int], _Batch] = {}
+        self._read_batches: deque[tuple[int, int]] = deque()
         self._releases: list[int] = []
         # `None`: the queue may have other calls than this object.
         self._epoch: str | None = None
@@ -89,7 +101,7 @@ class Calls:
             if self._is_over:
                 return False
             batch = (self._last_id + 1, len(calls))
-            self._batches[batch] = (len(calls), [], 0)
+            self._batches[batch] = _Batch(len(calls), is_read=calls[0].is_single)
             for call in calls:
                 self._last_id += 1
                 call.id = self._last_id
@@ -100,6 +112,12 @@ class Calls:
             self._unsent += calls
             self._changed.notify_all()
             return True
+
+    def note_read(self, batch: tuple[int, int]) -> None:
+        """The garbage collector may call this anywhere, so it leaves the work to the sender."""
+        self._read_batches.append(batch)
+        with self._changed:
+            self._changed.notify_all()
 
     def close(self, *, cancels: bool = False) -> None:
         """The job finishes when all calls have."""
@@ -131,15 +149,21 @@ class Calls:
             if call is None:
                 return None
             self._completing += 1
-            left, kept, kept_bytes = self._batches.pop(call.batch)
-            kept_bytes += size or 0
-            (self._releases if size is None else kept).append(call_id)
-            if left == 1 or kept_bytes > MAX_KEPT_BYTES:
-                self._releases += kept
-                kept = []
-            if left > 1:
-                self._batches[call.batch] = (left - 1, kept, kept_bytes)
+            batch = self._batches[call.batch]
+            batch.open_count -= 1
+            batch.kept_bytes += size or 0
+            (self._releases if size is None else batch.kept).append(call_id)
+            self._release_if_due(call.batch)
             return call
+
+    def _release_if_due(self, key: tuple[int, int]) -> None:
+        batch = self._batches[key]
+        is_finished = batch.is_read and not batch.open_count
+        if is_finished or batch.kept_bytes > MAX_KEPT_BYTES:
+            self._releases += batch.kept
+            batch.kept.clear()
+        if is_finished:
+            del self._batches[key]
 
     def _complete(self, future: Future[Any], outcome: Outcome | None, *, is_single: bool = False) -> None:
         try:
@@ -187,12 +211,18 @@ class Calls:
     def _is_finished(self) -> bool:
         return self._is_closing and not self._open
 
+    def _has_work(self) -> bool:
+        while self._read_batches:
+            key = self._read_batches.popleft()
+            if key in self._batches:
+                self._batches[key].is_read = True
+                self._release_if_due(key)
+        return bool(self._is_over or self._is_finished() or self._unsent or self._releases or not self._epoch)
+
     def _send_all(self) -> None:
         while True:
             with self._changed:
-                self._changed.wait_for(
-                    lambda: self._is_over or self._is_finished() or self._unsent or self._releases or not self._epoch
-                )
+                self._changed.wait_for(self._has_work)
                 if self._is_over:
                     return
                 if self._is_finished():
@@ -219,7 +249,7 @@ class Calls:
             if self._epoch:
                 update["calls"] = calls
             else:
-                update["keep"] = [*self._open, *(it for _, kept, _ in self._batches.values() for it in kept)]
+                update["keep"] = [*self._open, *(it for batch in self._batches.values() for it in batch.kept)]
         answer = reader.patiently(lambda: reader.job._transport.json("POST", reader.path, body=update))
         with self._changed:
             if answer["phase"] != "open" or reader is not self._reader:
@@ -235,9 +265,9 @@ class Calls:
                 self._uris.pop(uri[-64:], None)
             is_queue_full = update["calls"] and calls[-1]["id"] > answer["last_id"] and not answer["missing"]
             if is_queue_full or is_store_full:
-                for _, kept, _ in self._batches.values():
-                    self._releases += kept
-                    kept.clear()
+                for batch in self._batches.values():
+                    self._releases += batch.kept
+                    batch.kept.clear()
             return not (is_queue_full or is_store_full)
 
     def _next_calls(self) -> tuple[list[Json], bool]:

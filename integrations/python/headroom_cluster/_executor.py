@@ -4,7 +4,6 @@ import atexit
 import base64
 import concurrent.futures
 import functools
-import itertools
 import os
 import pickle
 import threading
@@ -18,8 +17,9 @@ from typing import Any, ParamSpec, TypeVar
 from ._calls import Call, CallFuture, Calls
 from ._client import Client
 from ._job import Job
+from ._map_chunks import MapChunks, Part
 from ._options import Options
-from ._pickling import IMMUTABLE, MAX_INLINE_BYTES, Builder, Packed, Packer, apply
+from ._pickling import Packed, Packer, Row, apply
 from ._reader import Outcome
 from ._spool import Spool
 from ._workers import DEFAULT_PYTHON, Workers
@@ -28,8 +28,6 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 WEEK_S = 7 * 86400
-# A larger map puts several inputs into each entry of the queue.
-MAX_MAP_ENTRIES = 10_000
 CLOSE_TIMEOUT_S = 10
 
 # Each with the process that has made it, and not a fork of that.
@@ -102,8 +100,9 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> CallFuture[T]:
         """Cancelling the future kills the call, also while it runs."""
-        members = (fn, *args, *kwargs.values())
-        return self._submit_built(self._packer(), lambda share: [tuple(map(share, members))], tuple(kwargs))
+        call = self._single_call(self._packer(), (fn, *args, *kwargs.values()), tuple(kwargs))
+        self._add([call])
+        return call.future
 
     def map(
         self,
@@ -120,24 +119,20 @@ class Executor(concurrent.futures.Executor):
         if chunksize is not None and chunksize < 1:
             raise ValueError(f"chunksize must be at least 1, not {chunksize}")
         deadline = None if timeout is None else time.monotonic() + timeout
-        inputs = list(zip(*map(self._as_yielded, iterables), strict=False))
-        if not inputs:
-            return iter(())
         packer = self._packer()
-        size = chunksize or -(-len(inputs) // MAX_MAP_ENTRIES)
-        # A function that is repeated in each entry would fill the queue.
-        function = packer.pack(fn, max_inline_bytes=max(MAX_INLINE_BYTES * size // len(inputs), 256))
+        chunks = MapChunks(packer, fn, iterables, chunksize)
         calls = []
-        for first in range(0, len(inputs), size):
-            chunk = inputs[first : first + size]
-            is_together = chunksize or all(type(it) in IMMUTABLE for arguments in chunk for it in arguments)
-            parts = [packer.pack_members(_builder(part)) for part in ([chunk] if is_together else zip(chunk))]
-            last = first + len(chunk) - 1
+        for first, count, parts in chunks:
+            last = first + count - 1
             subject = f"input {first} of the map" if first == last else f"one of the map's inputs {first} to {last}"
-            data, objects = self._describe(packer, function, parts, len(chunk), shares_objects=bool(chunksize))
+            data, objects = self._describe(packer, chunks.function, parts, count, shares_objects=bool(chunksize))
             calls.append(Call(data, objects, subject, is_single=False))
-        self._add(calls)
-        return _in_order(deque(call.future for call in calls), deadline)
+        if not calls:
+            return iter(())
+        on_read = functools.partial(self._add(calls).note_read, calls[0].batch)
+        values = _in_order(deque(call.future for call in calls), deadline, on_read)
+        weakref.finalize(values, on_read)
+        return values
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         with self._lock:
@@ -157,12 +152,6 @@ class Executor(concurrent.futures.Executor):
     ) -> None:
         self.shutdown(cancel_futures=isinstance(error, KeyboardInterrupt))
 
-    def _as_yielded(self, iterable: Iterable[Any]) -> Iterable[Any]:
-        """A generator may yield one object again and again, and change it in between."""
-        if isinstance(iterable, list | tuple | range | itertools.repeat):
-            return iterable
-        return (it if type(it) in IMMUTABLE else self._packer().pack(it) for it in iterable)
-
     def _packer(self) -> Packer:
         with self._lock:
             self._check_open()
@@ -172,35 +161,34 @@ class Executor(concurrent.futures.Executor):
         if self._is_shut_down:
             raise RuntimeError("cannot schedule new futures after shutdown")
 
-    def _submit_built(self, packer: Packer, build: Builder, names: tuple[str, ...] = ()) -> CallFuture[Any]:
-        """`build` makes a list of one tuple: a function and its arguments, the last of which have these names."""
+    def _single_call(self, packer: Packer, row: Row, names: tuple[str, ...] = ()) -> Call:
+        """`row`: a function and its arguments, the last of which have these names."""
         function = packer.pack(functools.partial(apply, names))
-        call = Call(*self._describe(packer, function, [packer.pack_members(build)], 1), "the call", is_single=True)
-        self._add([call])
-        return call.future
+        parts = [Part.of(packer.pack_rows([row]))]
+        return Call(*self._describe(packer, function, parts, 1), "the call", is_single=True)
 
     def _describe(
-        self, packer: Packer, function: Packed, parts: list[Packed], count: int, *, shares_objects: bool = False
+        self, packer: Packer, function: Packed, parts: list[Part], count: int, *, shares_objects: bool = False
     ) -> tuple[str, frozenset[Any]]:
         """The time limit and the pickle that a worker gets, and the objects that those need."""
-        whole = packer.pack((function.reference, [it.reference for it in parts], shares_objects, self._retried))
+        rows = [(part.reference, part.has_function) for part in parts]
+        whole = packer.pack((function.reference, rows, shares_objects, self._retried))
         data = f"{self._max_time_s * count:g} {base64.b64encode(pickle.dumps(whole.reference)).decode()}"
         return data, whole.objects.union(function.objects, *(part.objects for part in parts))
 
-    def _add(self, calls: list[Call]) -> None:
+    def _add(self, calls: list[Call]) -> Calls:
         with self._lock:
             self._check_open()
             while not (self._calls and self._calls.add(calls)):
                 self._calls = Calls(self._workers.start, prints_output=self._prints_output)
                 _unclosed[self._calls] = os.getpid()
                 weakref.finalize(self, self._calls.close).atexit = False
+            return self._calls
 
 
-def _builder(inputs: Sequence[tuple[Any, ...]]) -> Builder:
-    return lambda share: [tuple(map(share, arguments)) for arguments in inputs]
-
-
-def _in_order(futures: deque[CallFuture[Outcome]], deadline: float | None) -> Iterator[Any]:
+def _in_order(
+    futures: deque[CallFuture[Outcome]], deadline: float | None, on_read: Callable[[], None]
+) -> Iterator[Any]:
     try:
         while futures:
             values, error = futures[0].result(deadline and deadline - time.monotonic())
@@ -214,3 +202,4 @@ def _in_order(futures: deque[CallFuture[Outcome]], deadline: float | None) -> It
     finally:
         for future in futures:
             future.cancel()
+        on_read()

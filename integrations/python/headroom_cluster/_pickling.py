@@ -4,11 +4,12 @@ import functools
 import io
 import marshal
 import mmap
+import operator
 import os
 import pickle
 import sys
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 import cloudpickle
 
+from ._aliases import Contents, contents_of, group, shared
 from ._spool import Spool, SpooledObject
 
 if TYPE_CHECKING:
@@ -26,21 +28,37 @@ MAX_INLINE_BYTES = 32 << 10
 MAX_BUFFERS = 64
 MIN_BUFFER_BYTES = 64 << 10
 MAX_REMEMBERED = 256
-IMMUTABLE = (bool, int, float, str, bytes, type(None))
+SMALL = (bool, int, float, type(None))
+IMMUTABLE = (*SMALL, str, bytes)
 CACHED_FUNCTION = type(functools.lru_cache(int))
 
 # A pickle or the hash of the object that has it, and the hashes of its buffers.
 Reference = tuple[bytes | str, list[str]]
-# Makes a value of its members, each of which it passes through its argument.
-Builder = Callable[[Callable[[Any], Any]], Any]
+# The arguments of a call, perhaps behind its function.
+Row = tuple[Any, ...]
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Packed:
     """In another pickle, it stands for its value."""
 
     reference: Reference
     objects: frozenset[SpooledObject]
+    contents: Contents
+    """Those of this pickle alone."""
+    inner: tuple["Packed", ...]
+
+    @property
+    def is_stored(self) -> bool:
+        return isinstance(self.reference[0], str)
+
+
+@dataclass(frozen=True)
+class _Item:
+    """In another pickle, it stands for an item of a tuple."""
+
+    group: Packed
+    position: int
 
 
 @dataclass(frozen=True)
@@ -77,22 +95,49 @@ class Packer:
     def pack(self, value: object, *, max_inline_bytes: int = MAX_INLINE_BYTES) -> Packed:
         return self._pack(value, io.BytesIO(), max_inline_bytes)
 
-    def pack_members(self, build: Builder) -> Packed:
-        """Each large member gets an object of its own."""
-        with suppress(_TooLarge):
-            return self._pack(build(self._known_or_itself), _SmallFile(), MAX_INLINE_BYTES)
-        return self.pack(build(self._stored_if_large))
+    def pack_rows(self, rows: Sequence[Row]) -> Packed:
+        """Each large member gets an object of its own, together with the members that share something with it."""
+        members = {id(it): it for row in rows for it in row if type(it) not in SMALL}
+        if self._known.keys().isdisjoint(members):
+            with suppress(_TooLarge):
+                return self._pack(rows, _SmallFile(), MAX_INLINE_BYTES)
+        parts = {key: self._pack_once(key, member) for key, member in members.items()}
+        stand_ins: dict[int, object] = {}
+        for keys in group({key: part.contents for key, part in parts.items()}, self._contents_of):
+            if not any(parts[key].is_stored for key in keys):
+                continue
+            if len(keys) == 1:
+                stand_ins[keys[0]] = parts[keys[0]]
+                continue
+            # A small member may have changed, or be another one at the same address.
+            name = tuple((key, parts[key].reference[0], *parts[key].reference[1]) for key in keys)
+            packed = self._pack_once(name, tuple(members[key] for key in keys))
+            stand_ins.update((key, _Item(packed, position)) for position, key in enumerate(keys))
+        return self.pack([tuple(stand_ins.get(id(it), it) for it in row) for row in rows])
 
-    def _known_or_itself(self, member: object) -> object:
-        return self._known.get(id(member), (None, member))[1]
+    def overlap(self, first: Packed, second: Packed) -> bool:
+        """Whether they have an object in common that a call could change."""
+        return any(shared(first.contents, it.contents, self._contents_of) for it in (second, *second.inner))
 
-    def _stored_if_large(self, member: object) -> object:
-        is_small = type(member) in (bool, int, float, type(None))
-        if not is_small and id(member) not in self._known:
-            packed = self.pack(member)
-            if isinstance(packed.reference[0], str):
-                self._remember(id(member), member, packed)
-        return self._known_or_itself(member)
+    def forget(self, value: object) -> None:
+        """For a value that may have changed since it was packed."""
+
+        def forget_buffer(buffer: pickle.PickleBuffer) -> bool:
+            self._known.pop(_address(buffer.raw()), None)
+            return False
+
+        self._known.pop(id(value), None)
+        if self._known and type(value) not in IMMUTABLE:
+            Pickler(io.BytesIO(), self, forget_buffer).dump(value)
+
+    def _pack_once(self, key: object, value: object) -> Packed:
+        packed: Packed = self._known.pop(key)[1] if key in self._known else self.pack(value)
+        if packed.is_stored:
+            self._remember(key, value, packed)
+        return packed
+
+    def _contents_of(self, value: object) -> Contents:
+        return self.pack(value).contents
 
     def _remember(self, key: object, value: object, stored: object) -> None:
         self._known[key] = (value, stored)
@@ -100,11 +145,9 @@ class Packer:
             del self._known[next(iter(self._known))]
 
     def _store_buffer(self, data: memoryview) -> SpooledObject:
-        # An array is often a temporary view of the same memory.
-        interface = getattr(data.obj, "__array_interface__", None)
-        key = (interface["data"][0] if interface else id(data.obj), data.nbytes)
+        key = _address(data)
         spooled: SpooledObject = self._known.pop(key)[1] if key in self._known else self._spool.add(data)
-        if interface:
+        if key:
             self._remember(key, data.obj, spooled)
         return spooled
 
@@ -122,16 +165,27 @@ class Packer:
         pickler.dump(value)
         objects = {*pickler.objects, *buffers}
         hashes = [buffer.sha256 for buffer in buffers]
+        data: bytes | str
         if file.tell() <= max_inline_bytes:
-            return Packed((file.getvalue(), hashes), frozenset(objects))
-        own = self._spool.add(file.getbuffer())
-        return Packed((own.sha256, hashes), frozenset({*objects, own}))
+            data = file.getvalue()
+        else:
+            own = self._spool.add(file.getbuffer())
+            objects.add(own)
+            data = own.sha256
+        return Packed((data, hashes), frozenset(objects), contents_of(pickler), tuple(pickler.inner))
+
+
+def _address(data: memoryview) -> tuple[int, int] | None:
+    """Of an array, which is often a temporary view of the same memory."""
+    interface = getattr(data.obj, "__array_interface__", None)
+    return (interface["data"][0], data.nbytes) if interface else None
 
 
 class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
     def __init__(self, file: IO[bytes], packer: Packer, buffer_callback: Callable[[pickle.PickleBuffer], bool]) -> None:
         super().__init__(file, protocol=5, buffer_callback=buffer_callback)
         self.objects: set[SpooledObject] = set()
+        self.inner: list[Packed] = []
         self._directory = packer.directory
         self._protects_mapped_arrays = packer.protects_mapped_arrays
 
@@ -139,7 +193,10 @@ class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
         kind = type(value)
         if kind is Packed:
             self.objects |= value.objects
+            self.inner.append(value)
             return unpack, (value.reference,)
+        if kind is _Item:
+            return operator.getitem, (value.group, value.position)
         if kind is Deferred:
             self.objects |= value.packed.objects
             return functools.partial, (unpack, value.packed.reference)
@@ -204,9 +261,9 @@ def apply(names: tuple[str, ...], function: Callable[..., Any], /, *arguments: o
     return function(*arguments[:positional], **dict(zip(names, arguments[positional:], strict=True)))
 
 
-def apply_to_copies(names: tuple[str, ...], members: Callable[[], tuple[Any, ...]]) -> object:
-    """`members` is a `Deferred` function with its arguments."""
-    return apply(names, *members())
+def apply_to_copies(names: tuple[str, ...], rows: Callable[[], Sequence[Row]]) -> object:
+    """`rows` is a `Deferred` with one row: a function and its arguments."""
+    return apply(names, *rows()[0])
 
 
 def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Callable[..., Any]:

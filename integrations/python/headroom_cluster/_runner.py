@@ -2,6 +2,7 @@
 
 import faulthandler
 import io
+import operator
 import os
 import pickle
 import sys
@@ -48,6 +49,9 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
     while True:
         _, data = read()
         sys.argv = [""]
+        for descriptor, name in ((1, "stdout"), (2, "stderr")):
+            if getattr(getattr(sys, name), "closed", False):
+                setattr(sys, name, open(descriptor, "w", buffering=1, errors="backslashreplace", closefd=False))
         with suppress(OSError):
             os.chdir(folder)
         result = io.BytesIO()
@@ -67,9 +71,11 @@ def _call(data: bytes, result: IO[bytes]) -> Kind:
     try:
         function_reference, parts, shares_objects, retried = unpack(pickle.loads(data))
         function = None
-        for part in parts:
-            for arguments in unpack(part):
-                if function is None or not shares_objects:
+        for rows, has_function in parts:
+            for arguments in unpack(rows):
+                if has_function:
+                    function, *arguments = arguments
+                elif function is None or not shares_objects:
                     function = unpack(function_reference)
                 result.write(cloudpickle.dumps((None, function(*arguments))))
     except BaseException as error:
@@ -77,10 +83,29 @@ def _call(data: bytes, result: IO[bytes]) -> Kind:
         while frames and frames.tb_next and frames.tb_frame.f_code.co_filename.startswith(PACKAGE):
             frames = frames.tb_next
         text = "".join(traceback.format_exception(type(error), error, frames))
-        try:
-            pickled = cloudpickle.dumps(error)
-        except Exception:
-            pickled = b""
-        result.write(pickle.dumps((text, pickled)))
+        result.write(pickle.dumps((text, _pickle_error(error))))
         return Kind.RAISED_TO_RETRY if isinstance(error, retried) else Kind.RAISED
     return Kind.RETURNED
+
+
+def _pickle_error(error: BaseException) -> bytes:
+    """Empty if it has no pickle."""
+    with suppress(Exception):
+        pickled: bytes = cloudpickle.dumps(error)
+        pickle.loads(pickled)
+        return pickled
+    with suppress(Exception):
+        pickled = cloudpickle.dumps(_WithoutInit(error))
+        return pickled
+    return b""
+
+
+class _WithoutInit:
+    """For an exception whose `__init__` takes other arguments than it passes on, which Python cannot unpickle."""
+
+    def __init__(self, error: BaseException) -> None:
+        self._error = error
+
+    def __reduce__(self) -> tuple[object, ...]:
+        kind = type(self._error)
+        return operator.methodcaller("__new__", kind, *self._error.args), (kind,), vars(self._error)

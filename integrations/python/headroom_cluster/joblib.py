@@ -8,14 +8,17 @@
 
 import copy
 import functools
+import math
 import threading
-import weakref
+from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
 from typing import Any
 
 from joblib.parallel import AutoBatchingMixin, BatchedCalls, ParallelBackendBase, register_parallel_backend
 
+from ._calls import Call
 from ._executor import Executor
 from ._pickling import Deferred, Packer, apply_to_copies
 
@@ -29,8 +32,8 @@ def _on_own_copies(
     packer: Packer, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> tuple[Callable[..., Any], tuple[Any, ...], dict[str, Any]]:
     """joblib makes batches by the speed of calls, so the calls of one must not see each other's changes."""
-    members = packer.pack_members(lambda share: tuple(map(share, (function, *args, *kwargs.values()))))
-    return apply_to_copies, (tuple(kwargs), Deferred(members)), {}
+    rows = packer.pack_rows([(function, *args, *kwargs.values())])
+    return apply_to_copies, (tuple(kwargs), Deferred(rows)), {}
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
@@ -42,7 +45,15 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         self._executor = executor or _default_executor()
         self._lock = threading.Lock()
         self._packer: Packer | None = None
-        self._futures: weakref.WeakSet[Future[Any]] = weakref.WeakSet()
+        self._max_sent = math.inf
+        self._sent: set[Future[Any]] = set()
+        self._held: deque[Call] = deque()
+
+    def configure(self, n_jobs: int | None = None, parallel: object = None, **settings: object) -> int:
+        count: int = super().configure(n_jobs, parallel, **settings)
+        # joblib submits more than `n_jobs` batches, and expects the size of a pool to hold them back.
+        self._max_sent = count if count < self._executor._max_workers else math.inf
+        return count
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
@@ -67,14 +78,33 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
                 self._packer.protects_mapped_arrays = True
                 batch = copy.copy(func)
                 batch.items = [_on_own_copies(self._packer, *item) for item in func.items]
-                future = self._executor._submit_built(self._packer, lambda share: [(batch,)])
-                self._futures.add(future)
+                call = self._executor._single_call(self._packer, (batch,))
+                self._held.append(call)
+                future = call.future
         except Exception as error:
             # joblib also calls this from a callback, where an exception would leave it waiting for ever.
             future.set_exception(error)
         if callback:
             future.add_done_callback(callback)
+        self._send_held()
         return future
+
+    def _send_held(self, finished: Future[Any] | None = None) -> None:
+        # After a failure, joblib cancels the rest.
+        has_failed = finished and (finished.cancelled() or finished.exception())
+        while True:
+            with self._lock:
+                self._sent -= {finished}
+                if has_failed or not self._held or len(self._sent) >= self._max_sent:
+                    return
+                call = self._held.popleft()
+                self._sent.add(call.future)
+            call.future.add_done_callback(self._send_held)
+            try:
+                self._executor._add([call])
+            except Exception as error:
+                with suppress(InvalidStateError):
+                    call.future.set_exception(error)
 
     # Its name before joblib 1.5.
     apply_async = submit
@@ -84,7 +114,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
         with self._lock:
-            futures = list(self._futures)
+            futures = [*self._sent, *(call.future for call in self._held)]
+            self._held.clear()
         for future in futures:
             future.cancel()
 

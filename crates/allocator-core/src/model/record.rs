@@ -61,7 +61,9 @@ impl Version {
     pub fn with(self, records: &[Record]) -> Self {
         records.iter().fold(self, |version, record| match record {
             Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
-            Record::Job(key, Some(json)) if key.starts_with("job/") && json.contains(r#""is_pool":true"#) => {
+            Record::Job(key, Some(json))
+                if key.starts_with("job/") && json.contains(r#""is_pool":true"#) =>
+            {
                 version.max(Self::WITH_POOLS)
             }
             Record::Job(key, Some(json))

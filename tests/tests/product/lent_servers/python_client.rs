@@ -1,8 +1,8 @@
 //! The package in `integrations/python`, on a laptop that has no `headroom`.
 
-use headroom_tests::{LONG, ReferenceCluster, Started};
+use headroom_tests::{Allocators, LONG, ReferenceCluster, Started, wait_until};
 use nix::sys::signal::Signal;
-use std::{env, path::Path};
+use std::{env, path::Path, process::Command};
 
 fn start() -> ReferenceCluster {
     start_with("")
@@ -95,7 +95,8 @@ fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
     let attach = "/mnt/client/venv/bin/python -c 'import headroom_cluster as h; h.attach(1)'";
     cluster.laptop.shell("bob").fails(attach, "the calls of slow are ann's");
     cluster.operator().fails("headroom job retry 1", "Python executor");
-    cluster.operator().out("headroom registry save copy.jsonl; grep '\"needs\":12' copy.jsonl");
+    // A copy says that only if an older format suffices.
+    cluster.operator().out("headroom registry save copy.jsonl; ! grep '\"needs\"' copy.jsonl");
     cluster.kill_allocator();
     // Another leader would not have it.
     cluster.operator().out("rm /srv/state/calls/1-*");
@@ -218,4 +219,53 @@ fn the_certificate_names_an_advertised_address_that_is_forwarded() {
     cluster.allocator_settings = "advertise = '10.215.2.99:5050'".to_owned();
     cluster.start_allocator();
     cluster.operator().out(&line);
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_map_goes_on_with_the_next_leader() {
+    let hosts = Allocators::hosts(4).expect("ZooKeeper");
+    let [first, second, node, laptop] = [0, 1, 2, 3];
+    let leader = hosts.start_allocator(first, &[]);
+    wait_until("it leads", || leader.err().contains("listening"));
+    let _agent = hosts.join_node(node, &hosts.invite(first, &[]));
+    hosts.wait_for_node(first);
+    let _standby = hosts.join_allocator(second, &hosts.invite(first, &["--allocator"]));
+    hosts.wait_for(first, &["status"], |status| status["standbys"][0] == *hosts.address(second));
+    let invitation = hosts.invite(first, &["--person", "ann", "--user", "nobody"]);
+    assert_eq!(hosts.paste(laptop, &["join"], &invitation).code, 0);
+
+    let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
+    let program = "import time, headroom_cluster as h
+def slow(data, number): return print('at', number) or time.sleep(0.2) or data + bytes([number])
+with h.Executor(h.Options(requirements=False, cpus=0.1), max_workers=2) as it:
+    print('sum', sum(map(sum, it.map(slow, [bytes(1 << 20)] * 100, range(100)))))";
+    let mut python = Command::new(Path::new(&client).join("venv/bin/python"));
+    let mut map = hosts.start_on(laptop, python.args(["-uc", program]), "");
+    map.wait_for_output("at 9", LONG);
+    hosts.kill(leader);
+    let done = map.done_within(LONG);
+    assert!(done.out.contains("sum 4950"), "{done:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_wheel_in_a_shared_folder_and_a_file_that_a_project_names_count_as_content() {
+    let (cluster, _index) = start_with_index("");
+    let ann = cluster.login.shell("ann");
+    cluster.login.shell("root").out("mkdir -m 777 /mnt/wheels");
+    ann.out(
+        "mkdir lib project; echo \"--find-links /mnt/wheels\nlib\" > project/wanted
+         printf '[project]\nname = \"lib\"\nversion = \"1\"\ndescription = \"\"' > lib/pyproject.toml
+         echo 'tool.setuptools.dynamic.dependencies.file = \"more.txt\"' > project/pyproject.toml",
+    );
+    let run = "headroom run --constraint @hostname=node1 --dir project --requirements project/wanted python -c 'import lib'";
+    for value in ["1", "2"] {
+        ann.write_file("lib/lib.py", &format!("print({value})\n"));
+        ann.out("/mnt/client/venv/bin/python -m flit_core.wheel --outdir /mnt/wheels lib; chmod a+r /mnt/wheels/*");
+        assert_eq!(ann.out(run), value);
+    }
+    assert!(!ann.run(run).err.contains("installing"));
+    ann.out("echo numpy > project/more.txt");
+    assert!(ann.run(run).err.contains("installing"));
 }
