@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from headroom_cluster import Client, Executor, HeadroomError, JobFailed, Options, attach
+from headroom_cluster import ApiError, Client, Executor, HeadroomError, JobFailed, Options, attach
 
 
 def until(is_so: Callable[[], object]) -> None:
@@ -282,6 +282,22 @@ class Failures(unittest.TestCase):
                 self.assertEqual(list(attach("unseen"))[:2], [1, 2])
             self.assertEqual(list(values), [1, 2])
             until(lambda: executor._calls and not executor._calls._batches)
+
+    def test_a_result_that_vanishes_with_its_queue_is_read_again(self) -> None:
+        client = Client()
+        call = client._transport.call
+        lost: list[str] = []
+
+        def lose_first(method: str, path: str, *arguments: Any, **named: Any) -> object:  # noqa: ANN401
+            if path.endswith("/object") and not lost and executor._calls:
+                lost.append(path)
+                executor._calls._reader._cursors["epoch"] = "of the former leader"
+                raise ApiError(404, "no call of this job names that object any more")
+            return call(method, path, *arguments, **named)
+
+        with mock.patch.object(client._transport, "call", lose_first), Executor(1, client=client) as executor:
+            self.assertEqual(executor.submit(bytes, 1 << 20).result(), bytes(1 << 20))
+        self.assertTrue(lost)
 
     def test_ctrl_c_cancels_the_job(self) -> None:
         owner = script("with Executor(name='stopped') as it: it.submit(exec, 'print(1); import time; time.sleep(600)')")

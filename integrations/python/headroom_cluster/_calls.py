@@ -16,7 +16,7 @@ from ._errors import ApiError, HeadroomError, JobFailed
 from ._http import Json
 from ._inputs import send
 from ._job import Job
-from ._reader import Outcome, Reader
+from ._reader import Outcome, QueueReplaced, Reader
 from ._spool import SpooledObject
 
 T = TypeVar("T")
@@ -331,7 +331,9 @@ class Calls:
 
     def _receive(self, outcome: Json) -> None:
         if call := self._open.get(outcome["id"]):
-            self._deliver(call.id, *self._reader.load(outcome, call.subject))
+            # The call stays open, and so is submitted again.
+            with suppress(QueueReplaced):
+                self._deliver(call.id, *self._reader.load(outcome, call.subject))
 
     def _forget_epoch(self) -> None:
         with self._changed:

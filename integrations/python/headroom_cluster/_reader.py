@@ -30,6 +30,10 @@ HINTS = {
 }
 
 
+class QueueReplaced(HeadroomError):
+    """Another allocator has taken over since an outcome was read."""
+
+
 class Reader:
     def __init__(self, job: Job, *, prints_output: bool) -> None:
         self.job = job
@@ -95,6 +99,9 @@ class Reader:
             except ApiError as error:
                 if error.status not in (404, 500):
                     raise
+                news = self.patiently(lambda: self.job._transport.json("GET", self.path))
+                if news["epoch"] != self._cursors["epoch"]:
+                    raise QueueReplaced(f"the result of {subject} was lost with an allocator") from None
                 return ([], HeadroomError(f"the result of {subject} is lost: {error}")), 0
             size = file.tell()
             return _unpickle(file), size

@@ -37,6 +37,7 @@ FLUSH_S = 0.2
 HEARTBEAT_S = 1.0
 MAX_OUTPUT_CHARS = 256 << 10
 MAX_REPORT_BYTES = 4 << 20
+MAX_GIVEN_BACK = 10_000
 MAX_CACHED_OBJECTS = 256
 MAX_CACHED_BYTES = 4 << 30
 UPLOAD_TIMEOUT_S = 600
@@ -74,6 +75,7 @@ class Relay:
         self._objects: dict[str, IO[bytes]] = {}
         self._memory_kills = MemoryKills()
         self._child: Child | None = None
+        self._given_back: deque[int] = deque(maxlen=MAX_GIVEN_BACK)
         # This guards the rest, which both threads use.
         self._changed = threading.Condition()
         self._waiting: deque[Json] = deque()
@@ -238,13 +240,19 @@ class Relay:
             return call
 
     def _run_call(self, child: Child, call: Json) -> Result | None:
-        """`None`: it was cancelled."""
+        """`None`: it was cancelled, or is given back to the queue."""
         limit_s, _, data = call["data"].partition(" ")
         child.send(Kind.CALL, base64.b64decode(data))
         while not self._is_cancelled and time.monotonic() - self._started < float(limit_s):
             kind, answer = child.receive(FLUSH_S) or (None, b"")
             if kind == Kind.NEED and isinstance(answer, bytes):
-                child.send(*self._provide(answer.decode(), call["objects"]))
+                provided, text = self._provide(answer.decode(), call["objects"])
+                if provided == Kind.MISSING and call["id"] not in self._given_back:
+                    # A new leader knows the call only when the executor has submitted it again.
+                    self._given_back.append(call["id"])
+                    self._is_cancelled = True
+                else:
+                    child.send(provided, text)
             elif kind:
                 if self._memory_kills.has_new():
                     self._say("warning", "the kernel has killed a process that a call had started, for lack of memory")
@@ -281,9 +289,10 @@ class Relay:
 
 def _connect(addresses_of_client: str) -> Transport:
     ticket = os.environ["HEADROOM_WORKER_TICKET"]
-    addresses = os.environ.get("HEADROOM_JOB_ADDRESS", "zk://")
-    if addresses.startswith("zk://"):
-        addresses = addresses_of_client
+    of_node = os.environ.get("HEADROOM_JOB_ADDRESS", "zk://")
+    # Either may know an allocator that the other has not heard of yet.
+    known = addresses_of_client if of_node.startswith("zk://") else f"{of_node},{addresses_of_client}"
+    addresses = ",".join(dict.fromkeys(it.split("://")[-1] for it in known.split(",")))
     # A standby does not know the ticket.
     return _sign_in.pinned(addresses, ticket.partition(".")[0], {"X-Worker-Ticket": ticket}, also_temporary=(401,))
 

@@ -232,14 +232,14 @@ fn a_map_goes_on_with_the_next_leader() {
     hosts.wait_for_node(first);
     let _standby = hosts.join_allocator(second, &hosts.invite(first, &["--allocator"]));
     hosts.wait_for(first, &["status"], |status| status["standbys"][0] == *hosts.address(second));
-    let invitation = hosts.invite(first, &["--person", "ann", "--user", "nobody"]);
+    let invitation = hosts.invite(first, &["--person", "ann", "--user", "nobody", "--role", "*"]);
     assert_eq!(hosts.paste(laptop, &["join"], &invitation).code, 0);
 
     let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
     let program = "import time, headroom_cluster as h
-def slow(data, number): return print('at', number) or time.sleep(0.2) or data + bytes([number])
+def slow(data, number): return print('at', number) or time.sleep(0.05) or data + bytes([number])
 with h.Executor(h.Options(requirements=False, cpus=0.1), max_workers=2) as it:
-    print('sum', sum(map(sum, it.map(slow, [bytes(1 << 20)] * 100, range(100)))))";
+    print('sum', sum(map(sum, it.map(slow, [bytes(100_000 + it) for it in range(100)], range(100)))))";
     let mut python = Command::new(Path::new(&client).join("venv/bin/python"));
     let mut map = hosts.start_on(laptop, python.args(["-uc", program]), "");
     map.wait_for_output("at 9", LONG);
