@@ -52,7 +52,8 @@ done
 step 'headroom job logs many'
 step 'headroom job status many --json'
 step 'headroom job history many --json'
-table 'headroom job history many --csv'
+# Later releases add columns at the end.
+table 'headroom job history many --csv | cut -d , -f 1-18'
 step 'headroom job fetch many'
 step 'headroom job fetch many --json'
 step 'grep . many/*/*'
