@@ -330,8 +330,11 @@ const PYTHON: &str = "docs/guides/python-projects.md";
 #[test]
 #[ignore = "cargo xtask test images"]
 fn python_projects() {
-    let (cluster, _registries) = ImageRegistries::with_python();
-    // The image names an index of packages in the cluster, which has no route to PyPI.
+    let (mut cluster, _registries) = ImageRegistries::with_python();
+    // The nodes and the image name an index of packages in the cluster, which has no route to PyPI.
+    cluster.join_both(
+        "task_environment = { PIP_FIND_LINKS = 'http://allocator:8000', PIP_NO_INDEX = '1' }",
+    );
     let _index = cluster.operator().spawn("exec python3 -m http.server -d /mnt/client/wheels 8000");
     let invitation = cluster.operator().out("headroom invite --person ann");
     let lines: String =
