@@ -12,6 +12,7 @@ with sync_playwright() as playwright:
     page.goto(sys.argv[1])
     page.locator(".jp-LauncherCard[data-category=Notebook]").first.click()
     page.get_by_text("| Idle").wait_for()
-    page.locator(".jp-Notebook .cm-content").first.fill("import socket; print(6 * 7, 'on', socket.gethostname())")
+    page.locator(".jp-Notebook .cm-content").first.fill("import os; print(f'{6 * 7} on {os.uname()[1]}')")
     page.keyboard.press("Shift+Enter")
-    print(page.locator(".jp-OutputArea-output").first.inner_text())
+    # The element is there before its text is.
+    print(page.locator(".jp-OutputArea-output", has_text=" on ").first.inner_text())
