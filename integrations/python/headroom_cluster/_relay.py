@@ -32,8 +32,8 @@ IDLE_TIMEOUT_S = 60
 GUARANTEED_LIFETIME_S = 600
 POLL_S = 20
 # It takes as many calls as need about this time, and gives the rest back when one takes longer than a heartbeat.
-BATCH_S = 0.1
-FLUSH_S = 0.2
+BATCH_S = 0.4
+FLUSH_S = 0.4
 HEARTBEAT_S = 1.0
 MAX_OUTPUT_CHARS = 256 << 10
 MAX_REPORT_BYTES = 4 << 20
