@@ -46,7 +46,7 @@ const OF_USERS: [&str; 5] = [
 ];
 const NOBODY: u32 = 65_534;
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 44;
+const NOT_RUN: usize = 45;
 
 #[derive(Debug)]
 struct Block {
