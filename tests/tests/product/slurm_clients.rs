@@ -11,8 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// At most three jobs fit on such a node, so a client's four tasks need both.
-const NODE_CPUS: u32 = 4;
+/// A client's four tasks need two such nodes.
+const NODE_CPUS: u32 = 3;
+const LARGE_NODE_CPUS: u32 = 16;
 const ROUNDS: usize = 3;
 const SUM_OF_FILES: &str = "echo sum=$(($(cat *.square | paste -sd+)))";
 
@@ -113,7 +114,7 @@ fn nextflow() -> String {
 #[test]
 #[ignore = "cargo xtask test slurm"]
 fn mpi_ranks_find_each_other() {
-    let cluster = cluster(4 * NODE_CPUS);
+    let cluster = cluster(LARGE_NODE_CPUS);
     let line = "echo 'from mpi4py import MPI; world = MPI.COMM_WORLD; print(world.allreduce(world.rank + 1))' > sum.py
         sbatch -QW -n3 -o out --wrap 'srun python sum.py && mpiexec python sum.py' || true; tr -d '\\n' < out";
     assert_eq!(cluster.login.shell("ann").out(line), "666666");
@@ -124,7 +125,7 @@ fn mpi_ranks_find_each_other() {
 #[test]
 #[ignore = "cargo xtask test slurm"]
 fn open_mpi_runs_under_mpirun_and_srun_says_that_its_ranks_do_not_meet() {
-    let cluster = cluster_with("HEADROOM_OPEN_MPI", 4 * NODE_CPUS);
+    let cluster = cluster_with("HEADROOM_OPEN_MPI", LARGE_NODE_CPUS);
     let ann = cluster.login.shell("ann");
     ann.write_file("sum.py", "from mpi4py import MPI\nprint('sum', MPI.COMM_WORLD.allreduce(1))\n");
     let run = |line: &str| {
@@ -147,7 +148,7 @@ fn open_mpi_runs_under_mpirun_and_srun_says_that_its_ranks_do_not_meet() {
 #[test]
 #[ignore = "cargo xtask test slurm"]
 fn submitit_maps_a_function_over_jobs_on_two_nodes() {
-    let cluster = cluster(4 * NODE_CPUS);
+    let cluster = cluster(LARGE_NODE_CPUS);
     let done =
         cluster.login.shell("ann").spawn("python with_submitit_nodes.py").done_within(LONG * 2);
     assert_eq!(done.out, "[[(1, 0), (1, 1)], [(2, 0), (2, 1)], [(3, 0), (3, 1)]]\n", "{done:?}");
