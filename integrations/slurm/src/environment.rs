@@ -1,6 +1,7 @@
 //! The variables that a job or step inherits: `--export`.
 
-use std::{collections::BTreeMap, ffi::OsString};
+use crate::spec::Bytes;
+use std::{collections::BTreeMap, env, ffi::OsString};
 
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
@@ -75,11 +76,20 @@ pub(crate) fn export(export: &str, own: &Environment) -> Environment {
     exported
 }
 
-pub(crate) fn without_parent_job(mut own: Environment) -> Environment {
+fn without_parent_job(mut own: Environment) -> Environment {
     own.retain(|name, _| {
         !OF_PARENT_JOB.iter().any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
     });
     own
+}
+
+/// What `--export` passes on of this process's variables.
+pub(crate) fn export_own(list: &str) -> Environment {
+    export(list, &without_parent_job(env::vars_os().collect()))
+}
+
+pub(crate) fn to_bytes<T: FromIterator<(Bytes, Bytes)>>(environment: &Environment) -> T {
+    environment.iter().map(|(name, value)| (Bytes::of(name), Bytes::of(value))).collect()
 }
 
 #[cfg(test)]

@@ -3,24 +3,22 @@
 //! The script of an interactive job only waits. So the job lasts as long as the command that has submitted it.
 
 use crate::{
-    Watchdog,
     cluster::{Cluster, first_rank, selector, task_id},
     error::{Error, note},
-    job::{Filter, Job, State},
+    job::{Filter, State},
     node::{
         self,
         enter::{self, Caller},
         job_dir::Target,
     },
+    owned_job::{QUIET_WAIT, explain_end, final_row, queued_note},
     request::Request,
     spec::{Bytes, JobSpec},
     submission,
     syntax::{job_id::JobId, options::Options, time},
 };
 use headroom_client::exit_code;
-use headroom_proto::v1::{
-    CancelJobRequest, JobRecord, Reason, TaskState, WaitJobRequest, exec_input::Input,
-};
+use headroom_proto::v1::{JobRecord, TaskState, WaitJobRequest, exec_input::Input};
 use nix::sys::signal::Signal;
 use std::{
     env,
@@ -33,7 +31,6 @@ use std::{
 };
 use tokio::{
     process::Command,
-    signal::unix::{SignalKind, signal},
     sync::mpsc,
     time::{Instant, sleep},
 };
@@ -48,7 +45,6 @@ const SHELLS: [&str; 6] = ["bash", "csh", "fish", "sh", "tcsh", "zsh"];
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
-const QUIET_WAIT: Duration = Duration::from_secs(2);
 /// For a job whose script was told to exit.
 const EXIT_TIMEOUT_MS: u64 = 5_000;
 
@@ -108,56 +104,15 @@ pub(crate) async fn await_start(
             }
             return Ok(());
         }
-        if let Some(why) = explain_end(cluster, found.job).await? {
-            return Err(Error::Failed(why));
+        if let Some(row) = final_row(cluster, found.job).await? {
+            return Err(Error::Failed(explain_end(&row)));
         }
         if !has_said && began.elapsed() > QUIET_WAIT {
             has_said = true;
-            say(&format!("job {} queued and waiting for resources", job.number));
+            say(&queued_note(job));
         }
         sleep(PAUSE).await;
     }
-}
-
-/// `None`: the job has not finished.
-async fn explain_end(cluster: &Cluster, job: Option<JobRecord>) -> Result<Option<String>, Error> {
-    let Some(job) = job.filter(|job| job.state().is_final()).and_then(Job::of) else {
-        return Ok(None);
-    };
-    let number = job.record.number;
-    let row = Filter::default().rows(cluster, vec![job]).await?.pop().ok_or(Error::UnknownJob)?;
-    let attempt = row.attempt.unwrap_or_default();
-    let message =
-        if attempt.reason() == Reason::Preempted { "it was preempted" } else { &attempt.message };
-    let text = format!("job {number} is {}; {message}", row.state.long());
-    Ok(Some(text.trim_end_matches([';', ' ']).to_owned()))
-}
-
-/// Does `work` for a job that is cancelled if that fails, or if this command is interrupted or killed.
-pub(crate) async fn own(
-    cluster: &Cluster,
-    job: &JobRecord,
-    watchdog: Watchdog,
-    work: impl Future<Output = Result<u8, Error>>,
-) -> Result<u8, Error> {
-    (watchdog.watch)(job.number, job.submitted_ms);
-    let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut hangup = listen(SignalKind::hangup())?;
-    let stopped = |signal: Signal| Err(Error::Exit(exit_code::of_signal(signal as i32)));
-    let done = tokio::select! {
-        done = work => done,
-        _ = interrupt.recv() => stopped(Signal::SIGINT),
-        _ = terminate.recv() => stopped(Signal::SIGTERM),
-        _ = hangup.recv() => stopped(Signal::SIGHUP),
-    };
-    let cancel = CancelJobRequest { job: Some(selector(job, None)), ..CancelJobRequest::default() };
-    let cancel = cluster.call(async |client| client.jobs().cancel_job(cancel.clone()).await);
-    if done.is_ok() || !matches!(cancel.await, Err(Error::Unreachable(_))) {
-        (watchdog.dismiss)();
-    }
-    done
 }
 
 /// Runs the command of a job of [`submit`], and has the job finish with it.
@@ -185,9 +140,9 @@ pub(crate) async fn attend(
     };
     let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(EXIT_TIMEOUT_MS) };
     let found = cluster.call(async |client| client.jobs().wait_job(wait.clone()).await).await?;
-    let why = explain_end(cluster, found.job).await?.ok_or(Error::Exit(code))?;
+    let row = final_row(cluster, found.job).await?.ok_or(Error::Exit(code))?;
     if !is_told {
-        note(&format!("{name}: {why}"));
+        note(&format!("{name}: {}", explain_end(&row)));
     }
     Ok(code)
 }

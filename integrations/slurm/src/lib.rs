@@ -28,6 +28,7 @@ mod job;
 mod layout;
 mod limits;
 mod node;
+mod owned_job;
 mod placement;
 mod queue;
 #[cfg(test)]

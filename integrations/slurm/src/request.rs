@@ -79,6 +79,14 @@ pub(crate) fn refused(name: &str) -> Error {
     ))
 }
 
+/// Fails if an option of the table is given.
+pub(crate) fn refuse_any(options: &Options, table: Table) -> Result<(), Error> {
+    match options.given.iter().find(|(name, _)| options::has(table, name)) {
+        Some((name, _)) => Err(refused(name)),
+        None => Ok(()),
+    }
+}
+
 fn option_text(name: &str, value: &str) -> String {
     let equals = if value.is_empty() { "" } else { "=" };
     format!("--{name}{equals}{}", value.escape_debug())

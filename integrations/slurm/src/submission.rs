@@ -58,8 +58,7 @@ pub(crate) fn describe(
     let not_text =
         |path: std::ffi::OsString| Error::Failed(format!("{} is not valid UTF-8", path.display()));
     let export = options.get("export").unwrap_or_default();
-    let mut environment =
-        environment::export(export, &environment::without_parent_job(env::vars_os().collect()));
+    let mut environment = environment::export_own(export);
     environment.insert("SLURM_SUBMIT_DIR".into(), here.into());
     environment
         .extend(nix::unistd::gethostname().ok().map(|host| ("SLURM_SUBMIT_HOST".into(), host)));
@@ -84,10 +83,7 @@ pub(crate) fn describe(
         limits: Limits::of_this_process(&options.list("propagate"))?,
         summary,
         directory: directory.into_os_string().into_string().map_err(not_text)?,
-        environment: environment
-            .iter()
-            .map(|(name, value)| (Bytes::of(name), Bytes::of(value)))
-            .collect(),
+        environment: environment::to_bytes(&environment),
         is_login: spec.script.is_some()
             && (options.has("get-user-env") || !environment::exports_all(export)),
         appends: request.appends.unwrap_or(false),

@@ -6,7 +6,8 @@ use crate::{
     cluster::Cluster,
     error::Error,
     interactive,
-    request::{APPLIED, IGNORED, REFUSED, Request, refused},
+    owned_job::OwnedJob,
+    request::{APPLIED, IGNORED, REFUSED, Request, refuse_any},
     syntax::options::{Operands, Table},
 };
 use std::ffi::OsString;
@@ -14,19 +15,17 @@ use std::ffi::OsString;
 const USAGE: &str = "salloc [OPTIONS] [COMMAND [ARGUMENTS]]";
 const OWN: Table = "no-shell";
 const OWN_IGNORED: Table = "bell no-bell kill-command,K?";
-const OWN_REFUSED: [&str; 2] = ["x11", "immediate"];
+const OWN_REFUSED: Table = "x11? immediate,I?";
 
 pub(crate) async fn run(
     arguments: &[OsString],
     cluster: &Cluster,
     watchdog: Watchdog,
 ) -> Result<u8, Error> {
-    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_IGNORED, "x11? immediate,I?"];
+    let tables = [OWN, APPLIED, IGNORED, REFUSED, OWN_IGNORED, OWN_REFUSED];
     let mut options = common::parse(USAGE, &tables, arguments, Operands::Last)?;
     options.given.splice(..0, variables::of_salloc(&tables));
-    if let Some(name) = OWN_REFUSED.into_iter().find(|name| options.has(name)) {
-        return Err(refused(name));
-    }
+    refuse_any(&options, OWN_REFUSED)?;
     let say = interactive::notes("salloc", &options);
     let named = options.operands.first().map_or("interactive".into(), |it| it.to_string_lossy());
     let request = Request::of(&options)?;
@@ -43,5 +42,5 @@ pub(crate) async fn run(
         say(&format!("Relinquishing job allocation {}", job.number));
         Ok(code)
     };
-    interactive::own(cluster, &job, watchdog, work).await
+    OwnedJob::new(cluster, &job, watchdog)?.run(work).await
 }

@@ -7,20 +7,21 @@ use crate::{
     environment,
     error::{Error, note, print},
     interactive,
-    job::{Filter, Job, State},
+    job::State,
     node::{self, enter::Caller, job_dir::JobDir, step},
-    request::{APPLIED, IGNORED, REFUSED, Request, refused},
+    owned_job::{OwnedJob, QUIET_WAIT, explain_end, final_row, queued_note},
+    request::{APPLIED, IGNORED, REFUSED, Request, refuse_any},
     spec::{Bytes, JobSpec},
     submission,
     syntax::{
         job_id::JobId,
-        options::{self, Operands, Options, Table},
+        options::{Operands, Options, Table},
     },
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{
-    CancelJobRequest, JobRecord, ReadJobLogRequest, TaskAttempt, TaskState, WaitJobRequest,
-    WhyRequest, exec_input::Input,
+    JobRecord, ReadJobLogRequest, TaskAttempt, TaskState, WaitJobRequest, WhyRequest,
+    exec_input::Input,
 };
 use nix::sys::{
     signal::Signal,
@@ -36,7 +37,6 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    signal::unix::{SignalKind, signal},
     sync::mpsc,
     time::{Instant, sleep},
 };
@@ -48,7 +48,6 @@ const OWN: Table = "
 const OWN_REFUSED: Table =
     "multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
 const POLL_MS: u64 = 100;
-const QUIET_WAIT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -94,11 +93,9 @@ pub(crate) async fn run(
 
 fn caller(chdir: &str, export: &str, is_step: bool) -> Result<Caller, Error> {
     let here = env::current_dir().map_err(Error::io("cannot find this directory"))?;
-    let own = environment::without_parent_job(env::vars_os().collect());
-    let exported = environment::export(export, &own).into_iter();
     Ok(Caller {
         directory: Bytes::of(here.join(chdir).components().as_path()),
-        environment: exported.map(|(name, value)| (Bytes::of(name), Bytes::of(value))).collect(),
+        environment: environment::to_bytes(&environment::export_own(export)),
         is_step,
     })
 }
@@ -134,14 +131,11 @@ async fn run_with_terminal(
         interactive::await_start(cluster, &job, say).await?;
         interactive::attend(cluster, &job, &options.operands, "srun").await
     };
-    interactive::own(cluster, &job, watchdog, work).await
+    OwnedJob::new(cluster, &job, watchdog)?.run(work).await
 }
 
 fn check(options: &Options) -> Result<(), Error> {
-    if let Some((name, _)) = options.given.iter().find(|(name, _)| options::has(OWN_REFUSED, name))
-    {
-        return Err(refused(name));
-    }
+    refuse_any(options, OWN_REFUSED)?;
     match options.get("mpi") {
         Some("list") => {
             print("MPI plugin types are...\n\tnone\n\tpmi2\n")?;
@@ -190,40 +184,26 @@ async fn run_job(
     request.no_requeue = true;
     let spec = submission::describe(options, &request, &name, spec)?;
     let has_image = !spec.image.is_empty();
-    let listen = |kind| signal(kind).map_err(Error::io("cannot handle signals"));
+    let is_quiet = options.has("quiet");
     let job = submission::submit(cluster, options, &mut request, spec).await?;
-    (watchdog.watch)(job.number, job.submitted_ms);
-    let (mut interrupt, mut terminate, mut hangup) = (
-        listen(SignalKind::interrupt())?,
-        listen(SignalKind::terminate())?,
-        listen(SignalKind::hangup())?,
-    );
-    request.warning_line("srun").filter(|_| !options.has("quiet")).inspect(|line| note(line));
-    let cancel =
-        CancelJobRequest { job: Some(selector(&job, None)), grace_ms: None, exit_code: None };
-    let cancel =
-        async || cluster.call(async |client| client.jobs().cancel_job(cancel.clone()).await).await;
-    let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, options.has("quiet")));
+    let mut owned = OwnedJob::new(cluster, &job, watchdog)?;
+    if !is_quiet && let Some(line) = request.warning_line("srun") {
+        note(&line);
+    }
+    let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, is_quiet));
     let done = tokio::select! {
         done = &mut following => done,
-        never = report_pull(cluster, &job), if has_image && !options.has("quiet") => match never {},
-        () = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {}, _ = hangup.recv() => {} } } => {
+        never = report_pull(cluster, &job), if has_image && !is_quiet => match never {},
+        _ = owned.next_signal() => {
             note(&format!("srun: cancelling job {}", job.number));
-            // It may have finished meanwhile.
-            if let Err(error @ Error::Unreachable(_)) = cancel().await {
-                return Err(error);
-            }
+            owned.cancel().await?;
             tokio::select! {
                 done = following => done,
-                _ = interrupt.recv() => Ok(exit_code::of_signal(Signal::SIGINT as i32)),
+                () = owned.next_interrupt() => Ok(exit_code::of_signal(Signal::SIGINT as i32)),
             }
         }
     };
-    // After an error, nobody reads its output any more.
-    if done.is_ok() || !matches!(cancel().await, Err(Error::Unreachable(_))) {
-        (watchdog.dismiss)();
-    }
-    done
+    owned.release(done).await
 }
 
 /// Says how far the job's image is, until its task has started.
@@ -279,32 +259,23 @@ async fn follow(
             let (out, err) = tokio::select! { done = outputs => done?, never = input => never };
             (copied, is_whole, is_quiet) = (Some(attempt.start_id), is_whole && out && err, true);
         } else if !is_quiet && began.elapsed() > QUIET_WAIT {
-            note(&format!("srun: job {} queued and waiting for resources", job.number));
+            note(&format!("srun: {}", queued_note(job)));
             is_quiet = true;
         }
-        let Some(finished) = found.job.filter(|job| job.state().is_final()).and_then(Job::of)
-        else {
+        let Some(row) = final_row(cluster, found.job).await? else {
             if has_exited {
                 // The call does not wait for the job's other nodes.
                 sleep(Duration::from_millis(POLL_MS)).await;
             }
             continue;
         };
-        let code = finished.record.result.as_ref().map_or(1, |result| result.exit_code as u8);
-        let row = Filter::default()
-            .rows(cluster, vec![finished])
-            .await?
-            .pop()
-            .ok_or(Error::UnknownJob)?;
-        let attempt = row.attempt.unwrap_or_default();
+        let code = row.job.record.result.as_ref().map_or(1, |result| result.exit_code as u8);
+        let attempt = row.attempt.clone().unwrap_or_default();
         if !matches!(row.state, State::Completed | State::Failed)
             || attempt.exit_code.is_none()
             || row.state == State::Failed && attempt.started_ms.is_none()
         {
-            note(
-                format!("srun: job {} is {}; {}", job.number, row.state.long(), attempt.message)
-                    .trim_end_matches([';', ' ']),
-            );
+            note(&format!("srun: {}", explain_end(&row)));
         }
         if !is_whole {
             note(
