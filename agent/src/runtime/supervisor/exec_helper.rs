@@ -25,11 +25,13 @@ use super::isolation::Namespaces;
 use super::plan::{DEFAULT_PATH, Plan};
 use super::processes::{Members, open_groups};
 use super::spawner::SUBCOMMAND;
-use super::{ENVIRONMENT_FILE, IMAGE_FILE, SPEC_FILE, SupervisorHandle, TaskUser, forward};
+use super::{
+    ENVIRONMENT_FILE, IMAGE_FILE, SPEC_FILE, SupervisorError, SupervisorHandle, TaskUser, forward,
+};
 use crate::cgroup::Hierarchy;
 use crate::runtime::containers::{Command, Layout, SupervisorSpec};
 use crate::sandbox::archive::{Listing, RESULT_PREFIX, Root, Selection, Unpacker};
-use crate::state::checkpoint;
+use crate::state::checkpoint::{self, CheckpointError};
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
 pub(crate) const ENTER: &str = "--enter";
@@ -51,6 +53,35 @@ const MAX_SELECTION_BYTES: u64 = 64 << 10;
 const FAILED: u8 = 125;
 /// What a shell adds to a signal's number.
 const SIGNALLED: u8 = 128;
+
+#[derive(Debug, thiserror::Error)]
+enum HelperError {
+    #[error("the task has ended")]
+    TaskEnded,
+    #[error("its node has no cgroups; {next_step}")]
+    NoCgroups { next_step: &'static str },
+    #[error("a node with isolation = \"strict\" allows no debugger; start the program under it")]
+    DebuggerRefused,
+    #[error("the task's owner has chosen all programs of its image, so they run as no other user")]
+    OtherUserInImage,
+    #[error("port {port} of the task: {source}")]
+    Relay { port: u16, source: io::Error },
+    #[error("cannot enter the container's network: {0}")]
+    EnterNetwork(io::Error),
+    #[error("cannot enter the task: {0}")]
+    EnterTask(nix::Error),
+    /// One of the steps that also start a task has failed.
+    #[error("{0}")]
+    Setup(String),
+    #[error(transparent)]
+    NoListener(#[from] forward::NoListener),
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    #[error(transparent)]
+    Supervisor(#[from] SupervisorError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
 
 /// The visitor's process, without its further arguments.
 pub(crate) fn command(action: &str) -> Process {
@@ -84,70 +115,71 @@ pub(super) fn run() -> Option<ExitCode> {
                 enter_sandbox(&layout, second.as_ref())?;
                 pack(&root.unprivileged(), &path.to_string_lossy())
             });
-            packed.map_err(|error| error.to_string())
+            packed.map_err(HelperError::Io)
         }
         (action @ (UNPACK | IS_FOLDER | DELETE), [path]) => {
             let entered = enter_sandbox(&Layout::new(first), Path::new(second));
-            entered.and_then(|()| copy(action, Path::new(path))).map_err(|error| error.to_string())
+            entered.and_then(|()| copy(action, Path::new(path))).map_err(HelperError::Io)
         }
         _ => return None,
     };
     Some(finish(done))
 }
 
-fn finish(done: Result<u8, String>) -> ExitCode {
-    let report =
-        |reason: &String| _ = io::stderr().write_all(format!("headroom: {reason}\n").as_bytes());
+fn finish(done: Result<u8, HelperError>) -> ExitCode {
+    let report = |reason: &HelperError| {
+        _ = io::stderr().write_all(format!("headroom: {reason}\n").as_bytes())
+    };
     done.inspect_err(report).unwrap_or(FAILED).into()
 }
 
-fn load(dir: &Path) -> Result<SupervisorSpec, String> {
-    let launch = checkpoint::load(&dir.join(SPEC_FILE)).map_err(|e| e.to_string())?;
-    Ok(launch.ok_or("the task has ended")?)
+fn load(dir: &Path) -> Result<SupervisorSpec, HelperError> {
+    checkpoint::load(&dir.join(SPEC_FILE))?.ok_or(HelperError::TaskEnded)
 }
 
 /// `None`: its node has no cgroups.
-fn pids(container: &SupervisorSpec) -> Result<Option<BTreeSet<i32>>, String> {
-    let (groups, _) = open_groups(container, Hierarchy::detect())?;
+fn pids(container: &SupervisorSpec) -> Result<Option<BTreeSet<i32>>, HelperError> {
+    let (groups, _) = open_groups(container, Hierarchy::detect()).map_err(HelperError::Setup)?;
     let pids = groups.iter().flat_map(|group| group.procs().unwrap_or_default());
     Ok((!groups.is_empty()).then(|| pids.collect()))
 }
 
-fn list_processes(dir: &Path) -> Result<u8, String> {
+fn list_processes(dir: &Path) -> Result<u8, HelperError> {
     let pids = pids(&load(dir)?)?;
-    let pids = pids.ok_or("its node has no cgroups; run `ps` there with `headroom exec`")?;
+    let pids =
+        pids.ok_or(HelperError::NoCgroups { next_step: "run `ps` there with `headroom exec`" })?;
     let list = super::process_list::list(pids);
-    io::stdout().write_all(&list.encode_to_vec()).map(|()| 0).map_err(|e| e.to_string())
+    io::stdout().write_all(&list.encode_to_vec())?;
+    Ok(0)
 }
 
 /// Connects as the task would, so that no other server that has taken the port meanwhile sees root.
-fn connect(dir: &Path, port: u16) -> Result<u8, String> {
+fn connect(dir: &Path, port: u16) -> Result<u8, HelperError> {
     let container = load(dir)?;
-    let found = pids(&container)?.map(|pids| forward::find_listener(&pids, port));
-    let found = found.transpose().map_err(|error| error.to_string())?;
+    let found = pids(&container)?.map(|pids| forward::find_listener(&pids, port)).transpose()?;
     let address = found.map_or((Ipv4Addr::LOCALHOST, port).into(), |(address, _)| address);
     let relay = || {
-        let relayed = forward::relay(address);
-        relayed.map(|()| 0).map_err(|error| format!("port {port} of the task: {error}"))
+        forward::relay(address).map(|()| 0).map_err(|source| HelperError::Relay { port, source })
     };
     if container.docker.is_none() {
         return join(dir, &current(dir)?, Role::Helper { cache: None }, |_| relay());
     }
     // Whoever may use Docker can be root anyway.
-    let (_, pid) = found.ok_or("its node has no cgroups; publish the container's port")?;
+    let (_, pid) =
+        found.ok_or(HelperError::NoCgroups { next_step: "publish the container's port" })?;
     let network = File::open(format!("/proc/{pid}/ns/net"));
     let entered = network.and_then(|it| Ok(setns(it, CloneFlags::CLONE_NEWNET)?));
-    entered.map_err(|error| format!("cannot enter the container's network: {error}"))?;
+    entered.map_err(HelperError::EnterNetwork)?;
     relay()
 }
 
 /// The task that runs now, with all its variables.
-fn current(dir: &Path) -> Result<SupervisorSpec, String> {
-    let mut launch = load(dir)?.current(dir).ok_or("the task has ended")?;
-    if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE)).map_err(|e| e.to_string())? {
+fn current(dir: &Path) -> Result<SupervisorSpec, HelperError> {
+    let mut launch = load(dir)?.current(dir).ok_or(HelperError::TaskEnded)?;
+    if let Some(config) = checkpoint::load(&dir.join(IMAGE_FILE))? {
         launch.spec.apply_image(&config);
     }
-    if let Some(built) = checkpoint::load(&dir.join(ENVIRONMENT_FILE)).map_err(|e| e.to_string())? {
+    if let Some(built) = checkpoint::load(&dir.join(ENVIRONMENT_FILE))? {
         launch.spec.activate(&built, DEFAULT_PATH);
     }
     launch.spec.one_output = false;
@@ -159,23 +191,24 @@ fn join(
     dir: &Path,
     launch: &SupervisorSpec,
     role: Role<'_>,
-    then: impl FnOnce(&Plan<'_>) -> Result<u8, String>,
-) -> Result<u8, String> {
-    let (groups, outer) = open_groups(&load(dir)?, Hierarchy::detect())?;
+    then: impl FnOnce(&Plan<'_>) -> Result<u8, HelperError>,
+) -> Result<u8, HelperError> {
+    let (groups, outer) =
+        open_groups(&load(dir)?, Hierarchy::detect()).map_err(HelperError::Setup)?;
     let stdout = io::stdout();
     let stderr = io::stderr();
-    let failure = stderr.as_fd().try_clone_to_owned().map_err(|e| e.to_string())?;
+    let failure = stderr.as_fd().try_clone_to_owned()?;
     let mut members = Members::new(groups, outer);
     members.namespaces = open_namespaces(dir, launch)?.map(Arc::new);
     let outputs = [stdout.as_fd(), stderr.as_fd()];
-    let plan = Plan::new(launch, TaskUser::of(&launch.spec)?, &members, outputs, failure)?;
+    let plan = Plan::new(launch, task_user(launch)?, &members, outputs, failure)
+        .map_err(HelperError::Setup)?;
     if let Some(namespaces) = &plan.namespaces
-        && let Some(code) =
-            fork_into(namespaces).map_err(|e| format!("cannot enter the task: {e}"))?
+        && let Some(code) = fork_into(namespaces).map_err(HelperError::EnterTask)?
     {
         return Ok(code);
     }
-    prepare(&plan, role)?;
+    prepare(&plan, role).map_err(|error| HelperError::Setup(error.to_string()))?;
     then(&plan)
 }
 
@@ -186,14 +219,11 @@ fn enter(
     term: &str,
     user: &str,
     argv: &[OsString],
-) -> Result<u8, String> {
+) -> Result<u8, HelperError> {
     let mut launch = current(dir)?;
     let is_strict = launch.spec.isolation.as_ref().is_some_and(|it| it.readable_dirs().is_some());
     if is_strict && matches!(role, Role::Debugger) {
-        return Err(
-            "a node with isolation = \"strict\" allows no debugger; start the program under it"
-                .into(),
-        );
+        return Err(HelperError::DebuggerRefused);
     }
     if !user.is_empty() {
         change_user(&mut launch, user)?;
@@ -206,7 +236,7 @@ fn enter(
     if !term.is_empty() {
         launch.spec.env.insert("TERM".to_owned(), term.to_owned());
         // Programs such as screen open their terminal again.
-        let _ = fchown(io::stdin(), TaskUser::of(&launch.spec)?.map(|user| user.ids().0), None);
+        let _ = fchown(io::stdin(), task_user(&launch)?.map(|user| user.ids().0), None);
     }
     join(dir, &launch, role, |plan| {
         if !term.is_empty() {
@@ -220,14 +250,19 @@ fn enter(
 }
 
 /// `None`: the task is not isolated.
-fn open_namespaces(dir: &Path, launch: &SupervisorSpec) -> Result<Option<Namespaces>, String> {
+fn open_namespaces(dir: &Path, launch: &SupervisorSpec) -> Result<Option<Namespaces>, HelperError> {
     let Some(isolation) = &launch.spec.isolation else { return Ok(None) };
-    let supervisor = SupervisorHandle::open(dir).map_err(|e| e.to_string())?;
-    let init = supervisor.init().ok_or("the task has ended")?;
-    let namespaces = Namespaces::open(init, launch, isolation).ok();
-    // Otherwise the pid may have been another process's by then.
-    let namespaces = namespaces.filter(|_| supervisor.init() == Some(init));
-    Ok(Some(namespaces.ok_or("the task has ended")?))
+    let supervisor = SupervisorHandle::open(dir)?;
+    let init = supervisor.init().ok_or(HelperError::TaskEnded)?;
+    match Namespaces::open(init, launch, isolation) {
+        // Otherwise the pid may have been another process's by then.
+        Ok(namespaces) if supervisor.init() == Some(init) => Ok(Some(namespaces)),
+        _ => Err(HelperError::TaskEnded),
+    }
+}
+
+fn task_user(launch: &SupervisorSpec) -> Result<Option<TaskUser>, HelperError> {
+    TaskUser::of(&launch.spec).map_err(HelperError::Setup)
 }
 
 /// Only a child can be in another PID namespace. It gets `None`, and this process its exit code.
@@ -244,11 +279,11 @@ fn fork_into(namespaces: &Namespaces) -> nix::Result<Option<u8>> {
 
 /// The task's owner chose its variables and owns its home. With LD_PRELOAD, PATH or a shell's startup file,
 /// they could run code as the other user.
-fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), String> {
+fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), HelperError> {
     let uid = |user: Option<TaskUser>| user.map(|user| user.ids().0);
-    if uid(TaskUser::resolve(user)?) != uid(TaskUser::of(&launch.spec)?) {
+    if uid(TaskUser::resolve(user).map_err(HelperError::Setup)?) != uid(task_user(launch)?) {
         if launch.spec.image.is_some() {
-            return Err("the task's owner has chosen all programs of its image, so they run as no other user".into());
+            return Err(HelperError::OtherUserInImage);
         }
         launch.spec.env.clear();
         launch.spec.exec_prefix.clear();

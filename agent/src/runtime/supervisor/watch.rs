@@ -188,7 +188,7 @@ impl Watch {
             self.isolate().and_then(|()| self.fetch_all())?;
         }
         if self.outcome.is_none() {
-            self.build_environment()?;
+            self.build_environment().map_err(|error| error.to_string())?;
         }
         if self.outcome.is_none() {
             let written = self.write_hostfile();

@@ -1,7 +1,7 @@
 //! Builds a task's Python environment before its program starts. The builder runs as the task will: in its image and its
 //! cgroups, and as its user. `build_environment.py` lists what may fail.
 
-use super::Watch;
+use super::{Watch, full_disk};
 use crate::{
     runtime::{
         caches::{ENVIRONMENTS, hold_environment},
@@ -9,19 +9,32 @@ use crate::{
         supervisor::{ENVIRONMENT_FILE, child::become_task, plan::DEFAULT_PATH},
     },
     sandbox::cache_entry::CONTENT,
-    state::checkpoint,
+    state::checkpoint::{self, CheckpointError},
 };
 use headroom_agent_core::exit::Outcome;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::json;
-use std::{fs::File, os::unix::fs::FileExt as _, path::Path};
+use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 const BUILDER: &str = include_str!("build_environment.py");
 const MAX_ANSWER_BYTES: usize = 32 << 10;
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EnvironmentError {
+    /// In the words of the builder or of uv.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    BuilderNotStarted(String),
+    #[error("cannot make a file for the answer of its Python environment's builder: {0}")]
+    NoAnswerFile(io::Error),
+    #[error("the path of its Python environment cannot be saved: {0}")]
+    NotSaved(CheckpointError),
+}
+
 impl Watch {
     /// The tasks of a batch have the same. If the kernel kills the builder, the outcome has that.
-    pub(super) fn build_environment(&mut self) -> Result<(), String> {
+    pub(super) fn build_environment(&mut self) -> Result<(), EnvironmentError> {
         let Some(requirements) = self.launch.spec.requirements.clone() else { return Ok(()) };
         if self.environment.is_none() {
             let Some(built) = self.run_builder(&requirements)? else { return Ok(()) };
@@ -31,10 +44,15 @@ impl Watch {
                     .as_ref()
                     .and_then(|entry| hold_environment(entry, Path::new(path))),
                 PythonEnvironment::Problem(_) if requirements.is_optional => None,
-                PythonEnvironment::Problem(problem) => return Err(problem.clone()),
+                PythonEnvironment::Problem(problem) => {
+                    return Err(EnvironmentError::Unavailable(problem.clone()));
+                }
             };
-            let saved = checkpoint::save_volatile(&self.dir.join(ENVIRONMENT_FILE), &built);
-            saved.map_err(|error| self.failed("its Python environment cannot be noted", &error))?;
+            if let Err(error) = checkpoint::save_volatile(&self.dir.join(ENVIRONMENT_FILE), &built)
+            {
+                self.start_failure = full_disk::cause(&error);
+                return Err(EnvironmentError::NotSaved(error));
+            }
             self.environment = Some((built, lock));
         }
         if let Some((built, _)) = &self.environment {
@@ -43,7 +61,10 @@ impl Watch {
         Ok(())
     }
 
-    fn run_builder(&mut self, asked: &Requirements) -> Result<Option<PythonEnvironment>, String> {
+    fn run_builder(
+        &mut self,
+        asked: &Requirements,
+    ) -> Result<Option<PythonEnvironment>, EnvironmentError> {
         let cache =
             if self.packages.is_some() { self.launch.spec.package_cache.as_ref() } else { None };
         let image = self.image.as_ref().map(|image| &image.layers);
@@ -59,12 +80,12 @@ impl Watch {
         let argv = ["python3", "-I", "-c", BUILDER, &order.to_string()].map(str::to_owned);
         let answer = memfd_create("environment", MFdFlags::MFD_CLOEXEC);
         self.answer =
-            Some(File::from(answer.map_err(|error| format!("cannot make a file: {error}"))?));
+            Some(File::from(answer.map_err(|errno| EnvironmentError::NoAnswerFile(errno.into()))?));
         let command = std::mem::replace(&mut self.launch.spec.command, Command::Argv(argv.into()));
         let ran = self.fetch(|plan, _| become_task(plan));
         self.launch.spec.command = command;
         let answer = self.answer.take();
-        ran?;
+        ran.map_err(EnvironmentError::BuilderNotStarted)?;
         let problem = match self.outcome.take() {
             None => return Ok(Some(read_answer(answer))),
             Some(Outcome::NotStarted(_)) if self.shell_code.take().is_some() => {
