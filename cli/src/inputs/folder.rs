@@ -32,13 +32,12 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn whole(root: &Path, name: &Path) -> io::Result<Self> {
-        Self::walk(root, name, |walk| walk.standard_filters(false))
+        Self::walk(root, name, |walk, _| walk.standard_filters(false))
     }
 
     /// What a checkout of the folder would have, and new files.
     pub(super) fn checkout(root: &Path, name: &Path) -> io::Result<Self> {
-        let root = &root.join(".").canonicalize()?;
-        let mut folder = Self::walk(root, name, |walk| {
+        let mut folder = Self::walk(root, name, |walk, root| {
             walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
             if let Some(file) = global_ignore_file(root) {
                 // Git also goes on if it cannot read that.
@@ -58,12 +57,12 @@ impl Folder {
             "--exclude-standard",
         ]);
         let tracked =
-            git.current_dir(root).output().map(|output| output.stdout).unwrap_or_default();
+            git.current_dir(&folder.root).output().map(|output| output.stdout).unwrap_or_default();
         for path in tracked
             .split(|byte| *byte == 0)
             .flat_map(|path| Path::new(OsStr::from_bytes(path)).ancestors())
         {
-            if let Ok(metadata) = fs::symlink_metadata(root.join(path)) {
+            if let Ok(metadata) = fs::symlink_metadata(folder.root.join(path)) {
                 folder.entries.entry(path.to_owned()).or_insert(metadata);
             }
         }
@@ -73,11 +72,11 @@ impl Folder {
     fn walk(
         root: &Path,
         name: &Path,
-        filter: impl FnOnce(&mut WalkBuilder) -> &mut WalkBuilder,
+        filter: impl for<'a> FnOnce(&'a mut WalkBuilder, &Path) -> &'a mut WalkBuilder,
     ) -> io::Result<Self> {
         let root = root.join(".").canonicalize()?;
         let mut entries = BTreeMap::new();
-        for entry in filter(&mut WalkBuilder::new(&root)).build() {
+        for entry in filter(&mut WalkBuilder::new(&root), &root).build() {
             let entry = entry.map_err(io::Error::other)?;
             let metadata = entry.metadata().map_err(io::Error::other)?;
             if metadata.is_file() || metadata.is_dir() || metadata.is_symlink() {
