@@ -163,8 +163,8 @@ class Executor(concurrent.futures.Executor):
 
     def _single_call(self, packer: Packer, row: Row, names: tuple[str, ...] = ()) -> Call:
         """`row`: a function and its arguments, the last of which have these names."""
-        function = packer.pack(functools.partial(apply, names))
-        parts = [Part.of(packer.pack_rows([row]))]
+        function = packer.pack(functools.partial(apply, names) if names else None)
+        parts = [Part.of(packer.pack_rows([row]), has_function=not names)]
         return Call(*self._describe(packer, function, parts, 1), "the call", is_single=True)
 
     def _describe(
