@@ -12,7 +12,7 @@
 //! | the allocator's process | the journal restores the queue, and workers say what they hold |
 //! | the allocator's power | the last outcomes may be missing, and those calls run again |
 //! | the leader, so that another one takes over | the executor submits its unfinished calls again; without it, they are lost |
-//! | the journal cannot be written | it is deleted, and a restart is as a failover |
+//! | the journal cannot be written or read | the allocator warns, and a restart is as a failover |
 //! | the store loses an object | the call that needs it fails |
 
 mod access;

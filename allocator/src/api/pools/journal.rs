@@ -35,6 +35,16 @@ pub(super) fn list(dir: &Path) -> Vec<(u64, PathBuf)> {
     fs::read_dir(dir).into_iter().flatten().flatten().filter_map(numbered).collect()
 }
 
+/// A crash may have cut the last line off.
+fn read(path: &Path) -> io::Result<Vec<Change>> {
+    let mut changes = Vec::new();
+    for line in BufReader::new(File::open(path)?).split(b'\n') {
+        let Ok(change) = serde_json::from_slice(&line?) else { break };
+        changes.push(change);
+    }
+    Ok(changes)
+}
+
 fn append(file: &File, changes: impl Iterator<Item = Change>) -> io::Result<usize> {
     let mut writer = BufWriter::new(file);
     let mut bytes = 0;
@@ -47,10 +57,16 @@ fn append(file: &File, changes: impl Iterator<Item = Change>) -> io::Result<usiz
 }
 
 impl Journal {
-    /// A crash may have cut the last line off.
     pub(super) fn open(path: PathBuf) -> (Self, Queue) {
-        let lines = File::open(&path).into_iter().flat_map(|file| BufReader::new(file).lines());
-        let queue = Queue::restore(lines.map_while(|line| serde_json::from_str(&line.ok()?).ok()));
+        let queue = match read(&path) {
+            Ok(changes) => Queue::restore(changes),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Queue::default(),
+            Err(error) => {
+                let path = path.display();
+                warn!("cannot read {path}, so its executor has to submit its calls again: {error}");
+                Queue::default()
+            }
+        };
         (Self { path, file: None, bytes: 0, is_deleted: false }, queue)
     }
 
