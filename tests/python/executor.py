@@ -187,8 +187,8 @@ class Functions(unittest.TestCase):
         Path("beside").mkdir()
         Path("beside/main.py").write_text(
             "import argparse, pathlib, headroom_cluster as h\n"
-            "def look(): return argparse.ArgumentParser().parse_args(), __file__\n"
-            "with h.Executor(h.Options(directory='.')) as executor: print(executor.submit(look).result()[1])\n"
+            "def parse(): return argparse.ArgumentParser().parse_args(), __file__\n"
+            "with h.Executor(h.Options(directory='.')) as executor: print(executor.submit(parse).result()[1])\n"
         )
         path = subprocess.check_output([sys.executable, "main.py"], cwd="beside", text=True)
         self.assertRegex(path, "^/srv/state/.*/main.py$")

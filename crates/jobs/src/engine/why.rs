@@ -73,9 +73,8 @@ impl Engine {
         let starved = launches
             .filter(|it| it.progress.is_some_and(|it| it.is_starved()))
             .max_by_key(|it| it.progress.map(|it| it.lost));
-        if let Some(why) = starved
-            .filter(|_| position.is_some() || job.count_wanted() == 0)
-            .and_then(|it| why_starved(job, it))
+        if (position.is_some() || job.count_wanted() == 0)
+            && let Some(why) = starved.and_then(|it| why_starved(job, it))
         {
             return Some(why);
         }

@@ -10,7 +10,7 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Further failures between two looks of the queue count as preemptions.
+/// Further failures between two polls of the queue count as preemptions.
 const MAX_FAILURES: usize = 10_000;
 
 /// One start of a worker.
@@ -50,7 +50,7 @@ pub struct FailedWorker {
 pub struct Workers {
     /// By index: the last attempt that has exited.
     pub exited: Vec<u32>,
-    /// Since the last look.
+    /// Since the last poll.
     pub failures: Vec<FailedWorker>,
     /// How many run or are starting.
     pub active: usize,

@@ -44,14 +44,14 @@ fn a_port_of_a_task_is_reached_only_by_its_user() {
 fn shells_see_what_a_batch_job_sees() {
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.login.shell("ann");
-    let look = "echo \"$HOME $PWD $MINE $(srun hostname) job $SLURM_JOB_ID\"";
+    let show = "echo \"$HOME $PWD $MINE $(srun hostname) job $SLURM_JOB_ID\"";
     ann.out("mkdir project; echo 'cd ~/project; export MINE=1' >> .profile");
-    ann.write_file("~/look", &format!("{look}\n"));
+    ann.write_file("~/show", &format!("{show}\n"));
     let seen = |job: u32| format!("/home/ann /home/ann/project 1 node1 job {job}");
 
-    assert_eq!(ann.out("salloc sh ~/look"), seen(1));
+    assert_eq!(ann.out("salloc sh ~/show"), seen(1));
     for (job, line) in [(2, "salloc"), (3, "srun --pty bash")] {
-        let typed = format!("(cat ~/look; echo 'tty; exit 3') | script -qec '{line}' /dev/null");
+        let typed = format!("(cat ~/show; echo 'tty; exit 3') | script -qec '{line}' /dev/null");
         let done = ann.run(&typed);
         assert!(
             done.code == 3 && done.out.contains(&seen(job)) && done.out.contains("/dev/pts/"),
@@ -64,7 +64,7 @@ fn shells_see_what_a_batch_job_sees() {
     );
 
     ann.out("salloc --no-shell");
-    assert_eq!(ann.out("headroom exec 4 sh ~/look"), seen(4));
+    assert_eq!(ann.out("headroom exec 4 sh ~/show"), seen(4));
     assert_eq!(
         ann.out("echo $MINE | srun --jobid 4 --overlap sh -c 'cat; echo $SLURM_JOB_ID'"),
         "1\n4"
@@ -118,15 +118,15 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.login.shell("ann");
     ann.out("mkdir other; MINE=job salloc -N2 -n2 --no-shell");
-    let look = "sh -c 'echo $PWD $MINE $SLURMD_NODENAME $SLURM_JOB_NUM_NODES'";
+    let show = "sh -c 'echo $PWD $MINE $SLURMD_NODENAME $SLURM_JOB_NUM_NODES'";
     let step = |options: &str| {
-        ann.out(&format!("cd other; MINE=caller srun --jobid 1 {options} {look} | sort"))
+        ann.out(&format!("cd other; MINE=caller srun --jobid 1 {options} {show} | sort"))
     };
     assert_eq!(step(""), "/home/ann/other caller node1 2\n/home/ann/other caller node2 2");
     assert_eq!(step("-N1 -w node2 --export=NONE"), "/home/ann/other node2 2");
     ann.fails("srun --jobid 1 -w absent true", "--nodelist has absent");
     let first = ann.out("srun --jobid 1 sh -c 'test $SLURM_NODEID != 0 || hostname'");
-    assert_eq!(ann.out(&format!("headroom exec 1 {look}")), format!("/home/ann job {first} 2"));
+    assert_eq!(ann.out(&format!("headroom exec 1 {show}")), format!("/home/ann job {first} 2"));
 
     let killed = ann.spawn("exec srun --jobid 1 sh -c 'sleep 654; true'");
     for node in &cluster.nodes {

@@ -33,7 +33,7 @@ impl Daemon {
         let name = self.docker_id(id).await?;
         match action {
             Action::ListProcesses(_) | Action::Connect(_) => {
-                Err(refused("look into it", "the agent does that"))
+                Err(refused("list processes or forward ports", "the agent does that itself"))
             }
             Action::Command(command) | Action::Debug(command) => {
                 self.attend(&name, command, None, caller).await
