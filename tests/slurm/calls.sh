@@ -102,6 +102,7 @@ submit J 'sbatch -J later -d afterany:$H --wrap true'
 submit K 'sbatch -J held -H -t 1-02:03:04 -p lent --wrap true'
 await "[[ -e ready && -s slurm-${I}_0.out && -s slurm-${I}_1.out ]]"
 await "sacct -nX -j $I -o state | grep -c RUNNING | grep -x 2"
+await "sacct -nXP -j $I -o jobid | grep -F '[2-5'"
 await "sacct -nX -j $H -o state | grep RUNNING"
 call 'squeue --noheader -o "%i %t" -t all -u root -j $A,$B,$H,$I,$J | sort'
 call 'squeue "--format=%i|%T" --states=all --noheader --name array | sort'
