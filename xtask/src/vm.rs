@@ -17,12 +17,13 @@ use verdict::Verdict;
 /// Debian's kernel series that is tried when none is named.
 const KERNEL: &str = "6.12";
 /// What the machine is made with, and Debian's package of each.
-const NEEDED: [(&str, &str); 6] = [
+const NEEDED: [(&str, &str); 7] = [
     ("qemu-system-x86_64", "qemu-system-x86"),
     ("busybox", "busybox-static"),
     ("cpio", "cpio"),
     ("mke2fs", "e2fsprogs"),
     ("setpriv", "util-linux"),
+    ("xz", "xz-utils"),
     ("apt-get", "apt, and with it a Debian"),
 ];
 

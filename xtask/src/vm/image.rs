@@ -23,9 +23,29 @@ const INIT: &str = include_str!("init.sh");
 /// The script on the disk that runs the tests.
 const GUEST: &str = include_str!("guest.sh");
 /// Programs that tests need, and that busybox lacks or has with fewer options.
-const TOOLS: [&str; 19] = [
-    "bash", "cut", "dash", "dd", "getent", "head", "ionice", "ip", "ipcmk", "perl", "seq",
-    "setpriv", "setsid", "sleep", "tail", "taskset", "tc", "tr", "unshare",
+const TOOLS: [&str; 22] = [
+    "bash",
+    "cut",
+    "dash",
+    "dd",
+    "fsfreeze",
+    "getent",
+    "head",
+    "ionice",
+    "ip",
+    "ipcmk",
+    "mkfs.ext4",
+    "perl",
+    "seq",
+    "setpriv",
+    "setsid",
+    "sleep",
+    "tail",
+    "taskset",
+    "tc",
+    "tr",
+    "unshare",
+    "xz",
 ];
 /// Copied if installed. Without them, tests with Docker are skipped.
 const DOCKER: [&str; 5] = ["containerd", "containerd-shim-runc-v2", "docker", "dockerd", "runc"];

@@ -13,8 +13,8 @@ use crate::toolchain::output;
 const PREFIX: &str = "linux-image-";
 /// Suffix of Debian's kernels for virtual machines, which are small and have BTF.
 const SUFFIX: &str = "-cloud-amd64";
-/// Modules for images, the disk, the owners of sockets and shaped links, in loading order. Some may be built in.
-const MODULES: [&str; 11] = [
+/// Modules for images, disks, the owners of sockets and shaped links, in loading order. Some may be built in.
+const MODULES: [&str; 12] = [
     "overlay",
     "virtio_ring",
     "virtio",
@@ -22,6 +22,7 @@ const MODULES: [&str; 11] = [
     "virtio_pci_legacy_dev",
     "virtio_pci",
     "virtio_blk",
+    "loop",
     "inet_diag",
     "tcp_diag",
     "veth",

@@ -25,6 +25,8 @@ const PRODUCT: [&str; 10] = [
     "sandboxes",
     "unified",
 ];
+/// A filter also matches in the middle of a name, and the guest lacks the programs and bridges of the reference cluster.
+const WITHOUT_REFERENCE_CLUSTER: &str = "--skip=lent_servers::";
 /// Filters for the Docker tests that depend on the kernel. There are few, because a Docker daemon
 /// starts slowly in emulation.
 const DOCKER_FILTERS: [&str; 2] = ["docker::a_command_runs", "docker::exceeding_the_memory_limit"];
@@ -88,7 +90,10 @@ fn runs_of(message: &str, only: Option<&str>, filter: Option<&str>) -> Option<Ve
             modules.map(|module| run(format!("agent/{module}"), &module, &[])).collect()
         }
         ("tests", "test") if name == "product" => {
-            let modules = PRODUCT.map(|module| run(format!("product/{module}"), module, &[]));
+            let modules = PRODUCT.map(|module| {
+                let own = [&format!("{module}::"), WITHOUT_REFERENCE_CLUSTER];
+                run(format!("product/{module}"), module, &own)
+            });
             modules
                 .into_iter()
                 .chain([run("product/docker".to_owned(), "", &DOCKER_FILTERS)])
