@@ -40,8 +40,8 @@ fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
 }
 
 /// The client's four tasks run until this lets them go. With preemptions, the allocator is killed too.
-fn finishes(line: &str, preemptions: usize) {
-    let mut cluster = cluster(NODE_CPUS);
+fn finishes(node_cpus: u32, line: &str, preemptions: usize) {
+    let mut cluster = cluster(node_cpus);
     let ann = cluster.login.shell("ann");
     let mut client = ann.spawn(line);
     let mut until_both_nodes_work = || {
@@ -76,30 +76,31 @@ fn finishes(line: &str, preemptions: usize) {
 }
 
 macro_rules! clients {
-    ($($calm:ident, $disturbed:ident: $line:expr;)*) => {$(
+    ($($calm:ident, $disturbed:ident: $node_cpus:expr, $line:expr;)*) => {$(
         #[test]
         #[ignore = "cargo xtask test slurm"]
         fn $calm() {
-            finishes($line, 0);
+            finishes($node_cpus, $line, 0);
         }
 
         #[test]
         #[ignore = "cargo xtask test slurm"]
         fn $disturbed() {
-            finishes($line, ROUNDS);
+            finishes($node_cpus, $line, ROUNDS);
         }
     )*};
 }
 
 clients! {
-    dask_finishes, dask_survives: "python with_dask.py";
-    submitit_finishes, submitit_survives: "python with_submitit.py";
-    parsl_finishes, parsl_survives: "python with_parsl.py";
-    hydra_finishes, hydra_survives:
+    dask_finishes, dask_survives: NODE_CPUS, "python with_dask.py";
+    submitit_finishes, submitit_survives: NODE_CPUS, "python with_submitit.py";
+    // Its jobs are exclusive, so each needs more than half of a node.
+    parsl_finishes, parsl_survives: LARGE_NODE_CPUS, "python with_parsl.py";
+    hydra_finishes, hydra_survives: NODE_CPUS,
         &format!("python with_hydra.py -m hydra/launcher=submitit_slurm +number=1,2,3,4; {SUM_OF_FILES}");
-    snakemake_finishes, snakemake_survives:
+    snakemake_finishes, snakemake_survives: NODE_CPUS,
         &format!("python -m snakemake --executor slurm -j4 --slurm-init-seconds-before-status-checks=2; {SUM_OF_FILES}");
-    nextflow_finishes, nextflow_survives: &nextflow();
+    nextflow_finishes, nextflow_survives: NODE_CPUS, &nextflow();
 }
 
 fn nextflow() -> String {
