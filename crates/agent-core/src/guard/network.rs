@@ -90,6 +90,8 @@ pub struct Limit {
     cut_at: Time,
     search_at: Time,
     short_hold: Duration,
+    /// When a search got back to the highest capacity, if there has been no cut since.
+    restored_at: Option<Time>,
     used_at: Time,
 }
 
@@ -206,13 +208,19 @@ impl Limit {
             cut_at: now,
             search_at: now,
             short_hold: SHORT_HOLD,
+            restored_at: None,
             used_at: now,
         }
     }
 
     /// A capacity far below the highest may be a passing disturbance, so it is tested again soon.
     fn set_capacity(&mut self, now: Time, capacity: f64) {
-        (self.capacity, self.cut_at) = (capacity, now);
+        self.capacity = capacity;
+        self.cut_at = now;
+        // A queue right after a search shows that the capacity was not back, so the wait goes on doubling.
+        if self.restored_at.take().is_some_and(|restored| now.since(restored) >= SETTLE_TIME) {
+            self.short_hold = SHORT_HOLD;
+        }
         if capacity >= 0.9 * self.highest_capacity {
             self.highest_capacity = capacity;
             self.search_at = now + LONG_HOLD;
@@ -237,7 +245,8 @@ impl Limit {
         let grown = self.capacity * (1.0 + GROWTH_PER_S * seconds.min(1.0));
         if self.capacity < self.highest_capacity && grown >= self.highest_capacity {
             self.capacity = self.highest_capacity;
-            (self.search_at, self.short_hold) = (now + LONG_HOLD, SHORT_HOLD);
+            self.search_at = now + LONG_HOLD;
+            self.restored_at = Some(now);
         } else {
             self.capacity = grown;
         }

@@ -107,6 +107,33 @@ proptest! {
     }
 }
 
+/// At about three quarters, the earlier limit just fills the link, so a search ends before its queue is noticed.
+#[test]
+fn a_link_that_has_become_slower_is_seldom_filled_again() {
+    for percent in 70..=80 {
+        let mut link = Link::new(Direction::Upload, 2e6, 2e4, 1);
+        link.run(5);
+        link.capacity *= f64::from(percent) / 100.0;
+        link.run(200);
+        let outcome = link.run(600);
+        assert!(outcome.full < 0.015, "at {percent} %: {outcome:?}");
+    }
+}
+
+#[test]
+fn the_limit_recovers_quickly_from_each_passing_disturbance() {
+    let mut link = Link::new(Direction::Upload, 1e7, 1e5, 1);
+    link.run(5);
+    for disturbance in 0..10 {
+        link.capacity = 5e6;
+        link.run(1);
+        link.capacity = 1e7;
+        link.run(8);
+        let outcome = link.run(5);
+        assert!(outcome.lent > 0.7 * link.capacity, "after number {disturbance}: {outcome:?}");
+    }
+}
+
 #[test]
 fn a_delay_that_lent_work_does_not_cause_is_ignored() {
     let mut link = Link::new(Direction::Upload, 1e7, 1e5, 1);
