@@ -2,8 +2,6 @@
 //!
 //! What it starts ends with the call, also when the allocator or the agent dies.
 
-mod process;
-
 use crate::{
     config::NodeAccess,
     link::allocator_check,
@@ -22,6 +20,7 @@ use headroom_proto::MAX_EXEC_SESSIONS;
 use headroom_proto::v1::{
     self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };
+use headroom_server::exec_process::{Controls, Process, Terminal};
 use std::{error::Error, io, path::Path, process::Command};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -111,7 +110,7 @@ async fn run_session(
             let _ = std::fs::write(dir.join(COPIED_FILE), "");
         }
         command.arg(layout.state()).arg(&sandbox).arg(path);
-        return process::run(command, None, caller).await;
+        return run_helper(command, None, caller).await;
     }
     let launch = running(&dir, &framework_id, &task_id)
         .ok_or("the task does not run now; only files of its sandbox can be copied")?;
@@ -119,13 +118,13 @@ async fn run_session(
     match (&launch.docker, action) {
         (_, Action::ListProcesses(_)) => {
             command.arg(&dir);
-            process::run(command, None, caller).await
+            run_helper(command, None, caller).await
         }
         (Some(_), _) if !order.may_use_docker => Err(NO_DOCKER_RIGHT.into()),
         (_, Action::Connect(port)) => {
             let port = u16::try_from(port).map_err(|_| format!("{port} is no port"))?;
             command.arg(&dir).arg(port.to_string());
-            process::run(command, None, caller).await
+            run_helper(command, None, caller).await
         }
         (Some(docker), action) => {
             let daemon = Daemon::connect(&docker.socket).await.map_err(|e| e.to_string())?;
@@ -171,12 +170,29 @@ async fn enter(
         let init = SupervisorHandle::open(dir).ok().and_then(|supervisor| supervisor.init());
         // The task cannot change its mounts, and its /dev is read-only.
         let of_task = init.map(|pid| format!("/proc/{pid}/root/dev/pts/ptmx"));
-        process::Terminal {
-            size,
-            multiplexer: of_task.unwrap_or_else(|| "/dev/ptmx".into()).into(),
-        }
+        Terminal { size, multiplexer: of_task.unwrap_or_else(|| "/dev/ptmx".into()).into() }
     });
-    process::run(helper, terminal, caller).await
+    run_helper(helper, terminal, caller).await
+}
+
+/// Returns the exit code.
+async fn run_helper(
+    helper: Command,
+    terminal: Option<Terminal>,
+    caller: &mut Caller,
+) -> Result<i32, String> {
+    let failed = |error: io::Error| format!("the node could not run it: {error}");
+    let (process, Controls { stdin, window }) =
+        Process::spawn(helper.into(), terminal).map_err(failed)?;
+    let resize = |size| {
+        window.resize(size);
+        std::future::ready(())
+    };
+    let done = tokio::select! {
+        done = process.finish(|output| caller.output.send(output)) => done,
+        () = caller.input.feed(stdin, resize) => Err(io::ErrorKind::ConnectionAborted.into()),
+    };
+    done.map_err(failed)
 }
 
 /// The container with the documents in `dir`, if it is this task's and runs.

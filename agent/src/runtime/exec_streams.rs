@@ -9,9 +9,6 @@ use tokio::{
 };
 use tonic::Streaming;
 
-/// The longest piece of output.
-pub(crate) const PIECE_BYTES: usize = 64 << 10;
-
 pub(crate) struct Caller {
     pub(crate) input: Inputs,
     pub(crate) output: Outputs,
@@ -91,9 +88,4 @@ impl Inputs {
 /// The value of TERM for a command with a terminal.
 pub(crate) fn term(command: &ExecCommand) -> Option<&str> {
     command.terminal.map(|_| if command.term.is_empty() { "dumb" } else { &command.term })
-}
-
-/// Columns and rows.
-pub(crate) fn columns_and_rows(size: TerminalSize) -> (u16, u16) {
-    [size.columns, size.rows].map(|count| u16::try_from(count).unwrap_or(u16::MAX)).into()
 }

@@ -2,11 +2,7 @@
 
 use nix::{
     errno::Errno,
-    fcntl::{OFlag, open},
-    sys::{
-        signal::{SigHandler, Signal, signal},
-        stat::Mode,
-    },
+    sys::signal::{SigHandler, Signal, signal},
 };
 use std::{
     fs::File,
@@ -46,28 +42,6 @@ pub(crate) fn is_open_for_writing(file: &File) -> bool {
 pub(crate) fn ignore_lease_breaks() -> Result<(), Errno> {
     // SAFETY: no handler is installed.
     unsafe { signal(Signal::SIGIO, SigHandler::SigIgn) }.map(drop)
-}
-
-/// Opens a new terminal through this multiplexer. Returns its master, which does not block, and its slave.
-pub(crate) fn open_terminal(multiplexer: &std::path::Path) -> io::Result<(OwnedFd, OwnedFd)> {
-    let flags = OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
-    let master = open(multiplexer, flags | OFlag::O_NONBLOCK, Mode::empty())?;
-    let unlocked: libc::c_int = 0;
-    // SAFETY: the kernel reads one number.
-    Errno::result(unsafe {
-        libc::ioctl(master.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlocked)
-    })?;
-    // SAFETY: takes numbers only.
-    let slave =
-        Errno::result(unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags.bits()) })?;
-    // SAFETY: the kernel has just opened this descriptor for us.
-    Ok((master, unsafe { OwnedFd::from_raw_fd(slave) }))
-}
-
-pub(crate) fn resize_terminal(terminal: &OwnedFd, columns: u16, rows: u16) {
-    let size = libc::winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: the kernel reads one `winsize`.
-    unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) };
 }
 
 /// The kernel's `struct file_handle` for a cgroup: its ID, of the type `FILEID_KERNFS`.

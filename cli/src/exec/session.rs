@@ -4,18 +4,13 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 use std::{env, thread};
 
 use clap::Args;
-use crossterm::terminal;
-use headroom_proto::v1::{
-    ExecCommand, ExecCommandAsUser, TerminalSize, exec_input::Input, exec_start::Action,
-};
+use headroom_client::terminal::{RawMode, size};
+use headroom_proto::v1::{ExecCommand, ExecCommandAsUser, exec_input::Input, exec_start::Action};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::Client;
 use crate::exec_stream::{ExecStream, PIECE_BYTES, Sender};
 use crate::failure::Failure;
-
-/// For a command whose output goes to no terminal.
-const USUAL_SIZE: (u16, u16) = (80, 24);
 
 /// How a command is connected with this one.
 #[derive(Clone, Copy, Debug, Args)]
@@ -40,15 +35,6 @@ impl Streams {
             ));
         }
         Ok(())
-    }
-}
-
-/// While it lives, every key goes to the task, also Ctrl-C.
-struct RawTerminal;
-
-impl Drop for RawTerminal {
-    fn drop(&mut self) {
-        let _ = terminal::disable_raw_mode();
     }
 }
 
@@ -77,8 +63,7 @@ pub(crate) async fn attend(
         Rights::OfTask => Action::Command(command),
     };
     let exec = ExecStream::open(client, task, action).await?;
-    let is_raw = streams.interactive && streams.tty && terminal::enable_raw_mode().is_ok();
-    let _raw = is_raw.then(|| RawTerminal);
+    let _raw = if streams.interactive && streams.tty { RawMode::enable() } else { None };
     let input = exec.input();
     if streams.interactive {
         let input = input.clone();
@@ -105,10 +90,4 @@ fn send_input(mut input: Sender) -> io::Result<()> {
         input.write_all(&piece[..length])?;
     }
     input.close()
-}
-
-fn size() -> TerminalSize {
-    let own = terminal::window_size().ok().map(|size| (size.columns, size.rows));
-    let (columns, rows) = own.filter(|(columns, _)| *columns > 0).unwrap_or(USUAL_SIZE);
-    TerminalSize { columns: columns.into(), rows: rows.into() }
 }

@@ -11,6 +11,7 @@ pub mod exit_code;
 mod fit;
 pub mod scheduler;
 mod session;
+pub mod terminal;
 pub mod text;
 
 pub use client::Client;

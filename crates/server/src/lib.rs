@@ -7,6 +7,7 @@ pub mod children;
 pub mod clock;
 pub mod connections;
 pub mod descriptors;
+pub mod exec_process;
 pub mod file;
 pub mod isolation_hint;
 pub mod lending_report;

@@ -252,35 +252,54 @@ impl Cluster {
     /// Runs one of the commands of `node` inside a job, and returns its output. `input` stays open until it has exited.
     pub(crate) async fn exec(
         &self,
-        job: &JobRecord,
-        task_id: String,
+        framework: &str,
+        task: &str,
         argv: Vec<String>,
         input: mpsc::Receiver<Input>,
     ) -> Result<Vec<u8>, Error> {
+        let mut stdout = Vec::new();
+        let read = |data: Vec<u8>| {
+            if stdout.len() < MAX_EXEC_OUTPUT_BYTES {
+                stdout.extend(data);
+            }
+            Ok(())
+        };
+        self.exec_streaming(framework, task, argv, input, read).await?;
+        Ok(stdout)
+    }
+
+    /// The same, but `read` gets the output as it arrives.
+    pub(crate) async fn exec_streaming(
+        &self,
+        framework: &str,
+        task: &str,
+        argv: Vec<String>,
+        input: mpsc::Receiver<Input>,
+        mut read: impl FnMut(Vec<u8>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let action = Some(Action::Command(ExecCommand { argv, ..ExecCommand::default() }));
-        let start =
-            Input::Start(ExecStart { task_id, framework_id: job.framework_id.clone(), action });
-        let input = tokio_stream::once(start)
+        let start = ExecStart { task_id: task.into(), framework_id: framework.into(), action };
+        let input = tokio_stream::once(Input::Start(start))
             .chain(ReceiverStream::new(input))
             .chain(tokio_stream::pending());
         let input = input.map(|input| ExecInput { input: Some(input) });
         let mut output = self.call_once(async |client| client.operator().exec(input).await).await?;
-        let mut problem = "the connection to its node broke".to_owned();
-        let mut stdout = Vec::new();
+        let mut problem = None;
         while let Ok(Some(message)) = output.message().await {
             match message.output {
-                Some(Output::ExitCode(0)) => return Ok(stdout),
-                Some(Output::Stdout(data)) if stdout.len() < MAX_EXEC_OUTPUT_BYTES => {
-                    stdout.extend(data)
-                }
-                Some(Output::ExitCode(_)) => break,
+                Some(Output::Stdout(data)) => read(data)?,
                 Some(Output::Stderr(data)) => {
-                    String::from_utf8_lossy(&data).trim().clone_into(&mut problem)
+                    problem = Some(String::from_utf8_lossy(&data).trim().to_owned());
+                }
+                Some(Output::ExitCode(0)) => return Ok(()),
+                Some(Output::ExitCode(code)) => {
+                    let silent = || format!("a command on its node has exited with {code}");
+                    return Err(Error::Failed(problem.unwrap_or_else(silent)));
                 }
                 Some(Output::Error(error)) => return Err(Error::Failed(error)),
-                _ => {}
+                Some(Output::Ticket(_)) | None => {}
             }
         }
-        Err(Error::Failed(problem))
+        Err(Error::ConnectionBroke)
     }
 }

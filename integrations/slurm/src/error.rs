@@ -1,5 +1,6 @@
 //! Errors, in the forms and with the exit codes that Slurm's clients expect.
 
+use crate::session_link::LinkError;
 use std::io::{self, Write as _};
 
 #[derive(Debug, thiserror::Error)]
@@ -15,6 +16,10 @@ pub(crate) enum Error {
     /// Clients know the beginning, and try again later.
     #[error("Unable to contact slurm controller (connect failure)\n{0}")]
     Unreachable(String),
+    #[error("the connection to its node broke")]
+    ConnectionBroke,
+    #[error(transparent)]
+    Link(#[from] LinkError),
     #[error("{action}: {source}")]
     Io { action: String, source: io::Error },
     /// The command has printed what there is to say, such as its help.

@@ -1,4 +1,4 @@
-//! Commands with a terminal, and commands in a job that runs already. They go over the channel of `headroom exec`.
+//! Commands with a terminal, and commands in a job that runs already. Each is a [session](crate::session).
 //!
 //! The script of an interactive job only waits. So the job lasts as long as the command that has submitted it.
 
@@ -11,8 +11,9 @@ use crate::{
         enter::{self, Caller},
         job_dir::Target,
     },
-    owned_job::{QUIET_WAIT, explain_end, final_row, queued_note},
+    owned_job::{QUIET_WAIT, Signals, explain_end, final_row, queued_note},
     request::Request,
+    session::{Session, persist},
     spec::{Bytes, JobSpec},
     submission,
     syntax::{job_id::JobId, options::Options, time},
@@ -22,15 +23,12 @@ use headroom_proto::v1::{JobRecord, TaskState, WaitJobRequest, exec_input::Input
 use nix::sys::signal::Signal;
 use std::{
     env,
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     io::{self, IsTerminal as _},
-    os::unix::process::CommandExt as _,
-    path::Path,
     process,
     time::Duration,
 };
 use tokio::{
-    process::Command,
     sync::mpsc,
     time::{Instant, sleep},
 };
@@ -40,13 +38,11 @@ trap 'read code < "$HEADROOM_SLURM_DIR/exit-code"; exit $code' USR1
 while :; do sleep 86400 & wait $!; done
 "#;
 const EXIT_CODE_FILE: &str = "exit-code";
-const CANNOT_EXEC: &str = "cannot run `headroom exec`";
-const SHELLS: [&str; 6] = ["bash", "csh", "fish", "sh", "tcsh", "zsh"];
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(300);
-const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 /// For a job whose script was told to exit.
 const EXIT_TIMEOUT_MS: u64 = 5_000;
+/// For a command whose job has ended before its exit code has arrived.
+const KILLED: u8 = exit_code::SIGNAL_BASE + Signal::SIGKILL as u8;
 
 /// Prints a note of the command `name`, unless that has `--quiet`.
 pub(crate) fn notes(name: &str, options: &Options) -> impl Fn(&str) + Copy {
@@ -76,11 +72,7 @@ pub(crate) async fn submit(
     let default_name = command.rsplit('/').next().unwrap_or(command);
     let spec = submission::describe(options, &request, default_name, spec)?;
     let job = submission::submit(cluster, options, &mut request, spec).await?;
-    if !options.has("quiet")
-        && let Some(line) = request.warning_line(name)
-    {
-        note(&line);
-    }
+    request.print_warnings(name, options);
     Ok(job)
 }
 
@@ -122,58 +114,45 @@ pub(crate) async fn attend(
     argv: &[OsString],
     name: &str,
 ) -> Result<u8, Error> {
+    let argv = text_of(argv)?;
     let task = task_id(job, None, 0);
-    let has_terminal = io::stdin().is_terminal();
-    let is_shell = has_terminal && matches!(argv, [program] if is_shell(program));
-    let (code, is_told) = loop {
-        let mut command = Command::from(exec_command(job, &task, has_terminal));
-        let status = command.args(argv).kill_on_drop(true).status().await;
-        let code = status.map_err(Error::io(CANNOT_EXEC))?.code().map_or(1, exit_code::of_exit);
-        if !leave_exit_code(cluster, job, &task, code).await {
-            break (code, false);
-        }
-        if code != exit_code::UNKNOWN || !is_shell {
-            break (code, tell_to_exit(cluster, job, &task).await.is_ok());
-        }
-        note(&format!("{name}: job {} goes on, with a new shell", job.number));
-        sleep(RECONNECT_PAUSE).await;
+    let session = Session::start(cluster, &job.framework_id, &task);
+    let done = async { session.await?.run(argv, io::stdin().is_terminal(), name).await }.await;
+    let is_told = match done {
+        Ok(code) => persist(async || tell_to_exit(cluster, job, &task, code).await).await.is_ok(),
+        Err(_) => false,
     };
     let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(EXIT_TIMEOUT_MS) };
-    let found = cluster.call(async |client| client.jobs().wait_job(wait.clone()).await).await?;
-    let row = final_row(cluster, found.job).await?.ok_or(Error::Exit(code))?;
+    let found =
+        cluster.call_for_ever(async |client| client.jobs().wait_job(wait.clone()).await).await?;
+    let Some(row) = final_row(cluster, found.job).await? else {
+        return Err(Error::Exit(done?));
+    };
     if !is_told {
         note(&format!("{name}: {}", explain_end(&row)));
     }
-    Ok(code)
+    Ok(done.unwrap_or(KILLED))
 }
 
-fn is_shell(program: &OsStr) -> bool {
-    program == shell()
-        || Path::new(program).file_name().is_some_and(|name| SHELLS.iter().any(|it| name == *it))
-}
-
-/// Waits for an agent or allocator that restarts. Returns false if the job has finished, or they stay away.
-async fn leave_exit_code(cluster: &Cluster, job: &JobRecord, task: &str, code: u8) -> bool {
-    let deadline = Instant::now() + RECONNECT_TIMEOUT;
-    while write_file(cluster, job, task, EXIT_CODE_FILE, format!("{code}\n").into()).await.is_err()
-    {
-        let found = cluster.get(selector(job, None), false).await;
-        let has_finished = found.is_ok_and(|it| it.job.is_none_or(|job| job.state().is_final()));
-        if has_finished || Instant::now() > deadline {
-            return false;
-        }
-        sleep(RECONNECT_PAUSE).await;
-    }
-    true
-}
-
-async fn tell_to_exit(cluster: &Cluster, job: &JobRecord, task: &str) -> Result<(), Error> {
+async fn tell_to_exit(
+    cluster: &Cluster,
+    job: &JobRecord,
+    task: &str,
+    code: u8,
+) -> Result<(), Error> {
+    write_file(cluster, job, task, EXIT_CODE_FILE, format!("{code}\n").into()).await?;
     let signal = [Signal::SIGUSR1.to_string(), Target::Batch.word().to_owned()];
     let command = node::command(node::SIGNAL, signal);
-    cluster.exec(job, task.to_owned(), command, mpsc::channel(1).1).await.map(drop)
+    cluster.exec(&job.framework_id, task, command, mpsc::channel(1).1).await.map(drop)
 }
 
-/// Becomes a command on the first node of a job that runs. Returns only if that fails.
+fn text_of(argv: &[OsString]) -> Result<Vec<String>, Error> {
+    let invalid =
+        |word| Error::Usage(format!("{word:?} is not UTF-8; put the command into a script"));
+    argv.iter().map(|word| word.clone().into_string().map_err(invalid)).collect()
+}
+
+/// Runs a command on the first node of a job that runs, and returns its exit code.
 pub(crate) async fn enter_running(
     cluster: &Cluster,
     id: JobId,
@@ -193,8 +172,18 @@ pub(crate) async fn enter_running(
     let file = format!("caller-{}-{}", time::now_ms(), process::id());
     let content = serde_json::to_vec(caller).unwrap_or_default();
     write_file(cluster, job, &task, &file, content).await?;
-    let mut command = exec_command(job, &task, has_terminal && io::stdin().is_terminal());
-    Err(Error::io(CANNOT_EXEC)(command.args([enter::CALLER_FLAG, &file]).args(argv).exec()))
+    let argv = [vec![enter::CALLER_FLAG.to_owned(), file], text_of(argv)?].concat();
+    let session = Session::start(cluster, &job.framework_id, &task).await?;
+    let _watchdog = session.hang_up_at_exit()?;
+    let mut signals = Signals::listen()?;
+    let done = tokio::select! {
+        done = session.run(argv, has_terminal && io::stdin().is_terminal(), "srun") => done,
+        signal = signals.next() => Ok(exit_code::of_signal(signal as i32)),
+    };
+    done.or_else(|error| {
+        error.report("srun");
+        Ok(KILLED)
+    })
 }
 
 /// Into the job's directory on that task's node.
@@ -210,17 +199,7 @@ async fn write_file(
         let _ = sender.try_send(piece);
     }
     let command = node::command(node::WRITE_FILE, [name.to_owned()]);
-    cluster.exec(job, task.to_owned(), command, input).await.map(drop)
-}
-
-/// It lacks the user's command.
-fn exec_command(job: &JobRecord, task: &str, has_terminal: bool) -> process::Command {
-    let mut command = process::Command::new("/proc/self/exe");
-    command.arg0("headroom").args(["exec", if has_terminal { "-it" } else { "-i" }]);
-    command
-        .args(["--framework", &job.framework_id, task, "--"])
-        .args(node::command(node::ENTER, []));
-    command
+    cluster.exec(&job.framework_id, task, command, input).await.map(drop)
 }
 
 /// The user's.

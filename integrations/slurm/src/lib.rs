@@ -34,6 +34,8 @@ mod queue;
 #[cfg(test)]
 mod recorded_layouts;
 mod request;
+mod session;
+mod session_link;
 mod spec;
 mod submission;
 mod syntax;
@@ -58,7 +60,7 @@ pub const COMMANDS: [&str; 13] = [
 /// Whether [`run`] knows this command. The others are what nodes run for a job.
 #[must_use]
 pub fn has_command(name: &str) -> bool {
-    COMMANDS.contains(&name) || node::COMMANDS.contains(&name)
+    COMMANDS.contains(&name) || node::COMMANDS.contains(&name) || name == session::WATCHDOG
 }
 
 /// Whether this command submits a job that must not outlive it.
@@ -119,6 +121,11 @@ async fn dispatch(
         "srun" => srun::run(arguments, cluster, watchdog).await,
         node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
         node::ENTER => node::enter::run(arguments).await,
+        node::START_SESSION => node::session::start().await,
+        node::HOLD_SESSION => node::session::hold(arguments).await,
+        node::LEAD_SESSION => node::session::lead(arguments).await,
+        node::ATTACH_SESSION => node::session::attach(arguments).await,
+        session::WATCHDOG => session::hang_up_after_parent(cluster, arguments).await,
         node::WRITE_FILE => node::job_dir::write_file(arguments),
         node::SIGNAL => node::job_dir::signal(arguments),
         node::LIST_STEPS => node::step_list::print_all(),

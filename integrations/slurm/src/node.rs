@@ -11,6 +11,7 @@ mod files;
 mod gang;
 pub(crate) mod job_dir;
 pub(crate) mod runner;
+pub(crate) mod session;
 pub(crate) mod step;
 pub(crate) mod step_list;
 mod step_server;
@@ -30,7 +31,15 @@ pub(crate) const SIGNAL_STEP: &str = "signal-step";
 pub(crate) const RECEIVE_FILE: &str = "receive-file";
 pub(crate) const ENTER: &str = "enter-job";
 pub(crate) const WRITE_FILE: &str = "write-job-file";
-pub(crate) const COMMANDS: [&str; 11] = [
+pub(crate) const START_SESSION: &str = "start-session";
+pub(crate) const HOLD_SESSION: &str = "hold-session";
+pub(crate) const LEAD_SESSION: &str = "lead-session";
+pub(crate) const ATTACH_SESSION: &str = "attach-session";
+pub(crate) const COMMANDS: [&str; 15] = [
+    START_SESSION,
+    HOLD_SESSION,
+    LEAD_SESSION,
+    ATTACH_SESSION,
     ENTER,
     WRITE_FILE,
     RUN,

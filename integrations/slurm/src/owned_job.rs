@@ -15,13 +15,41 @@ use tokio::signal::unix::{self, SignalKind};
 /// A job that starts sooner is not reported as queued.
 pub(crate) const QUIET_WAIT: Duration = Duration::from_secs(2);
 
+/// Those that stop a command.
+pub(crate) struct Signals {
+    interrupt: unix::Signal,
+    terminate: unix::Signal,
+    hangup: unix::Signal,
+}
+
+impl Signals {
+    pub(crate) fn listen() -> Result<Self, Error> {
+        let listen = |kind| unix::signal(kind).map_err(Error::io("cannot handle signals"));
+        Ok(Self {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+            hangup: listen(SignalKind::hangup())?,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.interrupt.recv() => Signal::SIGINT,
+            _ = self.terminate.recv() => Signal::SIGTERM,
+            _ = self.hangup.recv() => Signal::SIGHUP,
+        }
+    }
+
+    pub(crate) async fn next_interrupt(&mut self) {
+        self.interrupt.recv().await;
+    }
+}
+
 pub(crate) struct OwnedJob<'a> {
     cluster: &'a Cluster,
     job: &'a JobRecord,
     watchdog: Watchdog,
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-    hangup: unix::Signal,
+    pub(crate) signals: Signals,
 }
 
 impl<'a> OwnedJob<'a> {
@@ -32,15 +60,7 @@ impl<'a> OwnedJob<'a> {
         watchdog: Watchdog,
     ) -> Result<Self, Error> {
         (watchdog.watch)(job.number, job.submitted_ms);
-        let listen = |kind| unix::signal(kind).map_err(Error::io("cannot handle signals"));
-        Ok(Self {
-            cluster,
-            job,
-            watchdog,
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hangup: listen(SignalKind::hangup())?,
-        })
+        Ok(Self { cluster, job, watchdog, signals: Signals::listen()? })
     }
 
     /// Does `work` until a signal stops this command.
@@ -50,21 +70,9 @@ impl<'a> OwnedJob<'a> {
     ) -> Result<u8, Error> {
         let done = tokio::select! {
             done = work => done,
-            signal = self.next_signal() => Err(Error::Exit(exit_code::of_signal(signal as i32))),
+            signal = self.signals.next() => Err(Error::Exit(exit_code::of_signal(signal as i32))),
         };
         self.release(done).await
-    }
-
-    pub(crate) async fn next_signal(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::SIGINT,
-            _ = self.terminate.recv() => Signal::SIGTERM,
-            _ = self.hangup.recv() => Signal::SIGHUP,
-        }
-    }
-
-    pub(crate) async fn next_interrupt(&mut self) {
-        self.interrupt.recv().await;
     }
 
     /// Fails only if the allocator is unreachable: the job may have finished already.

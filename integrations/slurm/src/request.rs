@@ -1,7 +1,7 @@
 //! What the options of `sbatch` and `srun` ask for. Each option is applied, reported as ignored, or refused.
 
 use crate::{
-    error::{Error, invalid},
+    error::{Error, invalid, note},
     image,
     layout::{
         distribution::Distribution,
@@ -305,6 +305,14 @@ impl Request {
             )));
         }
         Ok(*counts.start())
+    }
+
+    pub(crate) fn print_warnings(&self, command: &str, options: &Options) {
+        if !options.has("quiet")
+            && let Some(lines) = self.warning_line(command)
+        {
+            note(&lines);
+        }
     }
 
     /// One line about all that is ignored, and one for each warning.

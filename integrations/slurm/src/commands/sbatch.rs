@@ -57,12 +57,10 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         _ => print(&format!("Submitted batch job {}\n", job.number))?,
     }
     // After the ID, because some clients take the first line of both outputs for it.
-    request
-        .warning_line("sbatch")
-        .filter(|_| !options.has("quiet"))
-        .into_iter()
-        .chain(missing)
-        .for_each(|it| note(&it));
+    request.print_warnings("sbatch", &options);
+    if let Some(line) = missing {
+        note(&line);
+    }
     if options.has("wait") { wait(cluster, &job).await } else { Ok(0) }
 }
 

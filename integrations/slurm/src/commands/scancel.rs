@@ -157,7 +157,14 @@ async fn send(
     let argv = node::command(node::SIGNAL, [signal.to_string(), target.word().to_owned()]);
     let job = &row.job.record;
     for rank in (0..row.job.summary.nodes()).rev() {
-        cluster.exec(job, task_id(job, row.index, rank), argv.clone(), mpsc::channel(1).1).await?;
+        cluster
+            .exec(
+                &job.framework_id,
+                &task_id(job, row.index, rank),
+                argv.clone(),
+                mpsc::channel(1).1,
+            )
+            .await?;
     }
     Ok(())
 }
@@ -180,7 +187,7 @@ async fn signal_step(cluster: &Cluster, text: &str, signal: Signal) -> Result<()
     let job = &row.job.record;
     let argv = node::command(node::SIGNAL_STEP, arguments);
     cluster
-        .exec(job, task_id(job, row.index, 0), argv, mpsc::channel(1).1)
+        .exec(&job.framework_id, &task_id(job, row.index, 0), argv, mpsc::channel(1).1)
         .await
         .map(drop)
         .map_err(failed)

@@ -187,19 +187,17 @@ async fn run_job(
     let is_quiet = options.has("quiet");
     let job = submission::submit(cluster, options, &mut request, spec).await?;
     let mut owned = OwnedJob::new(cluster, &job, watchdog)?;
-    if !is_quiet && let Some(line) = request.warning_line("srun") {
-        note(&line);
-    }
+    request.print_warnings("srun", options);
     let mut following = std::pin::pin!(follow(cluster, &job, awaits_stdin, is_quiet));
     let done = tokio::select! {
         done = &mut following => done,
         never = report_pull(cluster, &job), if has_image && !is_quiet => match never {},
-        _ = owned.next_signal() => {
+        _ = owned.signals.next() => {
             note(&format!("srun: cancelling job {}", job.number));
             owned.cancel().await?;
             tokio::select! {
                 done = following => done,
-                () = owned.next_interrupt() => Ok(exit_code::of_signal(Signal::SIGINT as i32)),
+                () = owned.signals.next_interrupt() => Ok(exit_code::of_signal(Signal::SIGINT as i32)),
             }
         }
     };
@@ -333,8 +331,9 @@ async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
         {}
         let _ = sender.blocking_send(Input::Closed(true));
     });
-    if let Err(error) =
-        cluster.exec(job, task_id(job, None, 0), node::command(node::STDIN, []), input).await
+    if let Err(error) = cluster
+        .exec(&job.framework_id, &task_id(job, None, 0), node::command(node::STDIN, []), input)
+        .await
     {
         // Usually the job has just finished, and this command leaves before the pause is over.
         sleep(QUIET_WAIT).await;

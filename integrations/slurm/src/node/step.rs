@@ -88,10 +88,9 @@ pub(crate) async fn run(
     let (layout, _taken) = Layout::take(dir, job, options, &mut request)?;
     // A job that is this step has had its warning.
     let is_own_job = job.spec.stdout.is_empty();
-    request
-        .warning_line("srun")
-        .filter(|_| !options.has("quiet") && !is_own_job)
-        .inspect(|line| note(line));
+    if !is_own_job {
+        request.print_warnings("srun", options);
+    }
     let limit =
         TimeLimit::new(if is_own_job { 0 } else { request.time_limit_min }, request.warning);
 

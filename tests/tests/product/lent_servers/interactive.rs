@@ -139,16 +139,69 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
 }
 
 #[test]
-fn an_interactive_job_outlasts_restarts_and_says_that_it_was_preempted() {
+fn a_shell_outlasts_restarts_and_says_that_it_was_preempted() {
     let Some(mut cluster) = with_one_node("", "") else { return };
-    let line = "echo 'echo shell $(echo >> shells; wc -l < shells) of $SLURM_JOB_ID' > .bashrc
-        sleep 600 | SHELL=/bin/bash script -qec salloc /dev/null";
+    let line = "touch keys; tail -f keys | SHELL=/bin/bash script -qec salloc /dev/null";
     let mut salloc = cluster.login.shell("ann").spawn(line);
-    salloc.wait_for_output("shell 1 of 1", LONG);
+    let mut count = |cluster: &ReferenceCluster, expected: &str| {
+        cluster.login.shell("ann").out("echo 'echo count $((++count))' >> keys");
+        salloc.wait_for_output(expected, LONG);
+    };
+    count(&cluster, "count 1");
     cluster.join(0, "");
-    salloc.wait_for_output("shell 2 of 1", LONG);
+    count(&cluster, "count 2");
+    cluster.kill_allocator();
+    count(&cluster, "the job cannot be reached");
     cluster.start_allocator();
-    salloc.wait_for_output("shell 3 of 1", LONG);
+    count(&cluster, "count 4");
+    cluster.login.shell("ann").out("echo 'sleep 655' >> keys");
+    cluster.nodes[0].shell("root").until("pgrep -fx 'sleep 655'");
+    cluster.login.shell("ann").out(r"printf '\3' >> keys");
+    count(&cluster, "count 5");
     cluster.operator().out("headroom lending off");
     salloc.wait_for_output("job 1 is FAILED; it was preempted", LONG);
+}
+
+#[test]
+fn commands_run_once_and_lose_no_byte_in_restarts() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("salloc --no-shell; head -c 30000000 /dev/urandom > sent");
+    let commands = [("step", "srun --jobid 1"), ("own", "salloc")].map(|(name, command)| {
+        let line = format!(
+            "(for part in $(seq 0 28); do dd if=sent bs=1M skip=$part count=1 status=none
+                [ -e restarted ] || sleep 1; done
+            until [ -e restarted ]; do sleep 0.1; done) |
+            {command} sh -c 'echo started >> {name}.starts; cat; exit 3' > {name}.received || exit $?"
+        );
+        let running = ann.spawn(&line);
+        ann.until(&format!("test -s {name}.received"));
+        (name, running)
+    });
+    cluster.join(0, "");
+    cluster.start_allocator();
+    let ann = cluster.login.shell("ann");
+    ann.out("touch restarted");
+    for (name, running) in commands {
+        let done = running.done_within(LONG);
+        assert_eq!(done.code, 3, "{done:?}");
+        assert_eq!(ann.out(&format!("cmp sent {name}.received; cat {name}.starts")), "started");
+    }
+    assert_eq!(ann.out("sacct -nXP -o State,ExitCode -j 2"), "FAILED|3:0");
+    cluster.nodes[0].shell("root").until("! pgrep -f 'slurm hold-sessio[n]'");
+}
+
+#[test]
+fn a_step_from_outside_does_not_run_again_in_a_requeued_job() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("sbatch --wrap 'echo >> job.starts; sleep 600'");
+    ann.until("test -s job.starts");
+    let step = ann.spawn("exec srun --jobid 1 sh -c 'echo started >> step.starts; sleep 600'");
+    ann.until("test -s step.starts");
+    ann.out("scontrol requeue 1");
+    let done = step.done_within(LONG);
+    assert!(done.code > 128, "{done:?}");
+    ann.until("test $(wc -l < job.starts) = 2");
+    assert_eq!(ann.out("cat step.starts"), "started");
 }

@@ -12,12 +12,13 @@ use bollard::query_parameters::{
 use headroom_proto::v1::{
     ExecCommand, TerminalSize, exec_input::Input, exec_output::Output, exec_start::Action,
 };
+use headroom_server::exec_process::{PIECE_BYTES, columns_and_rows};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 
 use super::error::refused;
 use super::{Daemon, DockerError};
-use crate::runtime::exec_streams::{self, Caller, PIECE_BYTES};
+use crate::runtime::exec_streams::{self, Caller};
 
 /// In the mode of a file, as Go has it.
 const IS_FOLDER: u32 = 1 << 31;
@@ -99,7 +100,7 @@ impl Daemon {
     }
 
     async fn resize(&self, id: &str, size: TerminalSize) {
-        let (width, height) = exec_streams::columns_and_rows(size);
+        let (width, height) = columns_and_rows(size);
         // The command may have ended.
         let _ = self.quick.resize_exec(id, ResizeExecOptions { width, height }).await;
     }

@@ -103,7 +103,10 @@ async fn steps_of(row: &Row, cluster: &Cluster) -> Result<Vec<RunningStep>, Erro
     }
     let job = &row.job.record;
     let argv = node::command(node::LIST_STEPS, []);
-    match cluster.exec(job, task_id(job, row.index, 0), argv, mpsc::channel(1).1).await {
+    match cluster
+        .exec(&job.framework_id, &task_id(job, row.index, 0), argv, mpsc::channel(1).1)
+        .await
+    {
         Ok(json) => Ok(serde_json::from_slice(&json).unwrap_or_default()),
         // It may be starting, or have finished meanwhile.
         Err(error) => {
