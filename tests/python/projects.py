@@ -80,6 +80,45 @@ with joblib.parallel_config("headroom"):
         done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
         self.expect(done, "1000000 1000001 1000002\n1000010 1000011 1000012")
 
+    def test_joblib_gives_each_call_what_a_generator_has_yielded(self) -> None:
+        code = """
+import joblib, numpy, warnings, headroom_cluster.joblib
+def refill(buffer, numbers):
+    for number in numbers:
+        buffer[-1] = number
+        yield joblib.delayed(lambda it: int(it[-1]))(buffer)
+def results(buffer, numbers):
+    with warnings.catch_warnings(record=True) as warned:
+        warnings.simplefilter("always", RuntimeWarning)
+        is_right = joblib.Parallel(2, batch_size=3)(refill(buffer, numbers)) == numbers
+    return is_right, sum("has changed" in str(it.message) for it in warned)
+with joblib.parallel_config("headroom"):
+    for buffer in (numpy.zeros(3), numpy.zeros(100_000), numpy.zeros(1_000_000), [0.5] * 100_000):
+        print(*results(buffer, [1, 2, 2, 2, *range(20)]), *results(buffer, [7] * 9), *results(buffer, [1, 1, 1, 2]))
+"""
+        done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
+        self.expect(done, "\n".join(["True 0 True 0 True 0"] * 2 + ["True 0 True 0 False 1"] * 2))
+
+    def test_a_class_that_comes_back_keeps_its_globals(self) -> None:
+        code = """
+from headroom_cluster import Executor
+FACTOR = 1
+class Model(Exception):
+    def scale(self):
+        return FACTOR
+def fail():
+    raise Model()
+def make_class():
+    return type("Made", (), {"scale": lambda self: 5})()
+with Executor() as cluster:
+    model = cluster.submit(Model).result()
+    error = cluster.submit(fail).exception()
+    FACTOR = 2
+    print(type(model) is Model, model.scale(), error.scale(), cluster.submit(model.scale).result())
+    print(cluster.submit(make_class).result().scale())
+"""
+        self.expect(run(self.project({"requirements.txt": ""}), code), "True 2 2 2\n5")
+
     def test_joblib_keeps_to_n_jobs(self) -> None:
         code = """
 import joblib, time, headroom_cluster.joblib

@@ -9,9 +9,10 @@ import os
 import pickle
 import sys
 import types
+import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ import cloudpickle
 
 from ._aliases import Contents, contents_of, group, shared
 from ._spool import Spool, SpooledObject
+from ._stored_values import StoredValues
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer
@@ -27,7 +29,8 @@ MAX_INLINE_BYTES = 32 << 10
 # So many buffers of a pickle, such as the data of NumPy's arrays, are objects of their own if they have this size.
 MAX_BUFFERS = 64
 MIN_BUFFER_BYTES = 64 << 10
-MAX_REMEMBERED = 256
+# joblib's own backend sees each change of an array up to this size.
+MAX_CHEAP_BUFFER_BYTES = 1 << 20
 SMALL = (bool, int, float, type(None))
 IMMUTABLE = (*SMALL, str, bytes)
 CACHED_FUNCTION = type(functools.lru_cache(int))
@@ -37,16 +40,18 @@ Reference = tuple[bytes | str, list[str]]
 # The arguments of a call, perhaps behind its function.
 Row = tuple[Any, ...]
 
+_SENT_CLASSES: weakref.WeakSet[type] = weakref.WeakSet()
 
-@dataclass(frozen=True, eq=False)
+
+@dataclass(frozen=True)
 class Packed:
     """In another pickle, it stands for its value."""
 
     reference: Reference
-    objects: frozenset[SpooledObject]
-    contents: Contents
+    objects: frozenset[SpooledObject] = field(compare=False)
+    contents: Contents = field(compare=False)
     """Those of this pickle alone."""
-    inner: tuple["Packed", ...]
+    inner: tuple["Packed", ...] = field(compare=False)
 
     @property
     def is_stored(self) -> bool:
@@ -80,7 +85,7 @@ class _SmallFile(io.BytesIO):
 
 
 class Packer:
-    """It knows large values by their identity, so they must not change while it is used.
+    """It knows large values by their identity, so it must be told when they may have changed.
 
     `directory`: the folder that the workers have as their sandbox.
     """
@@ -89,8 +94,7 @@ class Packer:
         self._spool = spool
         self.directory = directory
         self.protects_mapped_arrays = False
-        # Each with its value, so that no other one gets its address.
-        self._known: dict[Any, tuple[Any, Any]] = {}
+        self.known = StoredValues()
 
     def pack(self, value: object, *, max_inline_bytes: int = MAX_INLINE_BYTES) -> Packed:
         return self._pack(value, io.BytesIO(), max_inline_bytes)
@@ -98,7 +102,7 @@ class Packer:
     def pack_rows(self, rows: Sequence[Row]) -> Packed:
         """Each large member gets an object of its own, together with the members that share something with it."""
         members = {id(it): it for row in rows for it in row if type(it) not in SMALL}
-        if self._known.keys().isdisjoint(members):
+        if not any(key in self.known for key in members):
             with suppress(_TooLarge):
                 return self._pack(rows, _SmallFile(), MAX_INLINE_BYTES)
         parts = {key: self._pack_once(key, member) for key, member in members.items()}
@@ -123,32 +127,29 @@ class Packer:
         """For a value that may have changed since it was packed."""
 
         def forget_buffer(buffer: pickle.PickleBuffer) -> bool:
-            self._known.pop(_address(buffer.raw()), None)
+            self.known.forget(_address(buffer.raw()))
             return False
 
-        self._known.pop(id(value), None)
-        if self._known and type(value) not in IMMUTABLE:
+        self.known.forget(id(value))
+        if self.known and type(value) not in IMMUTABLE:
             Pickler(io.BytesIO(), self, forget_buffer).dump(value)
 
     def _pack_once(self, key: object, value: object) -> Packed:
-        packed: Packed = self._known.pop(key)[1] if key in self._known else self.pack(value)
-        if packed.is_stored:
-            self._remember(key, value, packed)
+        packed = self.known.get(key, lambda: self.pack(value))
+        if not packed.is_stored:
+            self.known.forget(key)
+        self.known.trim()
         return packed
 
     def _contents_of(self, value: object) -> Contents:
         return self.pack(value).contents
 
-    def _remember(self, key: object, value: object, stored: object) -> None:
-        self._known[key] = (value, stored)
-        if len(self._known) > MAX_REMEMBERED:
-            del self._known[next(iter(self._known))]
-
     def _store_buffer(self, data: memoryview) -> SpooledObject:
         key = _address(data)
-        spooled: SpooledObject = self._known.pop(key)[1] if key in self._known else self._spool.add(data)
-        if key:
-            self._remember(key, data.obj, spooled)
+        if not key:
+            return self._spool.add(data)
+        spooled = self.known.get(key, lambda: self._spool.add(data), is_cheap=data.nbytes <= MAX_CHEAP_BUFFER_BYTES)
+        self.known.trim()
         return spooled
 
     def _pack(self, value: object, file: io.BytesIO, max_inline_bytes: int) -> Packed:
@@ -208,11 +209,27 @@ class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
         if kind is CACHED_FUNCTION and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
             return _cached, (value.__wrapped__, value.cache_parameters())
         reduced = super().reducer_override(value)
+        if issubclass(kind, type) and reduced is not NotImplemented:
+            _SENT_CLASSES.add(value)
         if kind is types.FunctionType and reduced is not NotImplemented and self._directory:
             file = _relative(value.__globals__.get("__file__"), self._directory)
             if file and len(reduced) == 6:
                 return *reduced[:5], functools.partial(_set_state, reduced[5], file)
         return reduced
+
+
+class ResultUnpickler(pickle.Unpickler):
+    """Leaves this process's classes as they are.
+
+    cloudpickle would replace the attributes of a class that comes back, such as one of `__main__`. Its methods would
+    then have copies of the globals, and see no later change.
+    """
+
+    def find_class(self, module: str, name: str) -> Any:  # noqa: ANN401
+        found = super().find_class(module, name)
+        if name == "_class_setstate" and module.startswith("cloudpickle."):
+            return lambda kind, state: kind if kind in _SENT_CLASSES else found(kind, state)
+        return found
 
 
 def _writes_to_file(value: Any) -> bool:  # noqa: ANN401

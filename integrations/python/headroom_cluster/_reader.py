@@ -3,7 +3,6 @@
 import base64
 import io
 import linecache
-import pickle
 import re
 import sys
 import tempfile
@@ -14,6 +13,7 @@ from typing import IO, Any, TypeVar
 from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable, warn
 from ._http import Json
 from ._job import MAX_QUOTED_CHARS, Job
+from ._pickling import ResultUnpickler
 
 T = TypeVar("T")
 # The values of a call's inputs, and the exception of the input after them.
@@ -129,7 +129,7 @@ def _unpickle(file: IO[bytes]) -> Outcome:
     file.seek(0)
     while file.tell() < end:
         try:
-            text, value = pickle.load(file)
+            text, value = ResultUnpickler(file).load()
         except Exception as error:
             # The function has returned what this process cannot load.
             return values, error
@@ -142,7 +142,7 @@ def _unpickle(file: IO[bytes]) -> Outcome:
 def _remote_error(text: str, pickled: bytes) -> BaseException:
     last_line = text.splitlines()[-1]
     try:
-        error: BaseException = pickle.loads(pickled)
+        error: BaseException = ResultUnpickler(io.BytesIO(pickled)).load()
     except Exception:
         error = HeadroomError(f"the function has raised what cannot be pickled: {last_line}")
 

@@ -11,16 +11,19 @@ import functools
 import math
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from typing import Any
 
-from joblib.parallel import AutoBatchingMixin, BatchedCalls, ParallelBackendBase, register_parallel_backend
+from joblib.parallel import AutoBatchingMixin, BatchedCalls, Parallel, ParallelBackendBase, register_parallel_backend
 
 from ._calls import Call
 from ._executor import Executor
 from ._pickling import Deferred, Packer, apply_to_copies
+
+# A function with its positional and keyword arguments.
+Item = tuple[Callable[..., Any], tuple[Any, ...], dict[str, Any]]
 
 
 @functools.cache
@@ -28,12 +31,29 @@ def _default_executor() -> Executor:
     return Executor()
 
 
-def _on_own_copies(
-    packer: Packer, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
-) -> tuple[Callable[..., Any], tuple[Any, ...], dict[str, Any]]:
-    """joblib makes batches by the speed of calls, so the calls of one must not see each other's changes."""
-    rows = packer.pack_rows([(function, *args, *kwargs.values())])
-    return apply_to_copies, (tuple(kwargs), Deferred(rows)), {}
+class _PackedItems(map):  # type: ignore[type-arg]
+    """Items that are packed as they are yielded."""
+
+
+def _pack_when_yielded(parallel: Parallel, pack: Callable[[Item], Item]) -> None:
+    """joblib takes several items before it submits the first, and a generator may refill an argument meanwhile."""
+    dispatch = functools.partial(type(parallel).dispatch_one_batch, parallel)
+
+    def pack_if_possible(item: Item) -> Item:
+        try:
+            return pack(item)
+        except Exception:
+            # `submit` tries again, and can report the error.
+            return item
+
+    def dispatch_packed(items: Iterator[Item]) -> object:
+        packed = items if isinstance(items, _PackedItems) else _PackedItems(pack_if_possible, items)
+        # joblib knows this iterator by its identity, and makes its last batches smaller.
+        if items is getattr(parallel, "_original_iterator", None):
+            parallel._original_iterator = packed
+        return dispatch(packed)
+
+    parallel.dispatch_one_batch = dispatch_packed
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
@@ -53,6 +73,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         count: int = super().configure(n_jobs, parallel, **settings)
         # joblib submits more than `n_jobs` batches, and expects the size of a pool to hold them back.
         self._max_sent = count if count < self._executor._max_workers else math.inf
+        if hasattr(parallel, "dispatch_one_batch"):
+            _pack_when_yielded(parallel, self._pack)
         return count
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
@@ -67,18 +89,37 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         """The data may have changed since the last call of `Parallel`."""
         self._packer = None
 
-    stop_call = start_call
+    def stop_call(self) -> None:
+        with self._lock:
+            packer = self._packer
+            self._packer = None
+        if packer:
+            packer.known.check_all()
+
+    def _current_packer(self) -> Packer:
+        self._packer = self._packer or self._executor._packer()
+        # With joblib's other backends, the caller sees what a call writes to a `numpy.memmap`.
+        self._packer.protects_mapped_arrays = True
+        return self._packer
+
+    def _pack(self, item: Item) -> Item:
+        """joblib makes batches by the speed of calls, so the calls of one must not see each other's changes."""
+        function, args, kwargs = item
+        if function is apply_to_copies:
+            return item
+        with self._lock:
+            packer = self._current_packer()
+            packer.known.next_call()
+            rows = packer.pack_rows([(function, *args, *kwargs.values())])
+        return apply_to_copies, (tuple(kwargs), Deferred(rows)), {}
 
     def submit(self, func: BatchedCalls, callback: Callable[[Future[Any]], None] | None = None) -> Future[Any]:
         future: Future[Any] = Future()
         try:
+            batch = copy.copy(func)
+            batch.items = [self._pack(item) for item in func.items]
             with self._lock:
-                self._packer = self._packer or self._executor._packer()
-                # With joblib's other backends, the caller sees what a call writes to a `numpy.memmap`.
-                self._packer.protects_mapped_arrays = True
-                batch = copy.copy(func)
-                batch.items = [_on_own_copies(self._packer, *item) for item in func.items]
-                call = self._executor._single_call(self._packer, (batch,))
+                call = self._executor._single_call(self._current_packer(), (batch,))
                 self._held.append(call)
                 future = call.future
         except Exception as error:
