@@ -13,7 +13,7 @@ use crate::{
     },
     owned_job::{QUIET_WAIT, Signals, explain_end, final_row, queued_note},
     request::Request,
-    session::{Session, persist},
+    session::Session,
     spec::{Bytes, JobSpec},
     submission,
     syntax::{job_id::JobId, options::Options, time},
@@ -21,13 +21,7 @@ use crate::{
 use headroom_client::exit_code;
 use headroom_proto::v1::{JobRecord, TaskState, WaitJobRequest, exec_input::Input};
 use nix::sys::signal::Signal;
-use std::{
-    env,
-    ffi::OsString,
-    io::{self, IsTerminal as _},
-    process,
-    time::Duration,
-};
+use std::{env, ffi::OsString, process, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
@@ -112,14 +106,17 @@ pub(crate) async fn attend(
     cluster: &Cluster,
     job: &JobRecord,
     argv: &[OsString],
+    has_terminal: bool,
     name: &str,
 ) -> Result<u8, Error> {
     let argv = text_of(argv)?;
     let task = task_id(job, None, 0);
-    let session = Session::start(cluster, &job.framework_id, &task);
-    let done = async { session.await?.run(argv, io::stdin().is_terminal(), name).await }.await;
+    let session = Session::new(cluster, &job.framework_id, &task, name);
+    let done = async { session.run(&session.start().await?, argv, has_terminal).await }.await;
     let is_told = match done {
-        Ok(code) => persist(async || tell_to_exit(cluster, job, &task, code).await).await.is_ok(),
+        Ok(code) => {
+            session.persist(async || tell_to_exit(cluster, job, &task, code).await).await.is_ok()
+        }
         Err(_) => false,
     };
     let wait = WaitJobRequest { job: Some(selector(job, None)), timeout_ms: Some(EXIT_TIMEOUT_MS) };
@@ -173,11 +170,12 @@ pub(crate) async fn enter_running(
     let content = serde_json::to_vec(caller).unwrap_or_default();
     write_file(cluster, job, &task, &file, content).await?;
     let argv = [vec![enter::CALLER_FLAG.to_owned(), file], text_of(argv)?].concat();
-    let session = Session::start(cluster, &job.framework_id, &task).await?;
-    let _watchdog = session.hang_up_at_exit()?;
+    let session = Session::new(cluster, &job.framework_id, &task, "srun");
+    let name = session.start().await?;
+    let _watchdog = session.hang_up_at_exit(&name)?;
     let mut signals = Signals::listen()?;
     let done = tokio::select! {
-        done = session.run(argv, has_terminal && io::stdin().is_terminal(), "srun") => done,
+        done = session.run(&name, argv, has_terminal) => done,
         signal = signals.next() => Ok(exit_code::of_signal(signal as i32)),
     };
     done.or_else(|error| {

@@ -27,6 +27,7 @@ use headroom_proto::v1::{
 use headroom_server::exec_process::PIECE_BYTES;
 use nix::{sys::signal::Signal, unistd::setsid};
 use std::{
+    cell::Cell,
     convert::Infallible,
     env,
     ffi::OsString,
@@ -52,57 +53,73 @@ const MAX_REFUSALS: u32 = 2;
 
 type ClientLink = Link<ExecInput, ExecOutput>;
 
-/// Repeats a call to a task for as long as the allocator or its agent is away.
-pub(crate) async fn persist<T>(
-    mut call: impl AsyncFnMut() -> Result<T, Error>,
-) -> Result<T, Error> {
-    let mut refusals = 0;
-    loop {
-        match call().await {
-            Err(Error::Unreachable(_) | Error::ConnectionBroke) => refusals = 0,
-            Err(_) if refusals < MAX_REFUSALS => refusals += 1,
-            done => return done,
-        }
-        sleep(PAUSE).await;
-    }
-}
-
 pub(crate) struct Session<'a> {
     cluster: &'a Cluster,
     framework: &'a str,
     task: &'a str,
-    name: String,
+    /// This process's, for its notes.
+    command: &'a str,
+    is_waiting: Cell<bool>,
 }
 
 impl<'a> Session<'a> {
-    pub(crate) async fn start(
+    pub(crate) const fn new(
         cluster: &'a Cluster,
         framework: &'a str,
         task: &'a str,
-    ) -> Result<Self, Error> {
+        command: &'a str,
+    ) -> Self {
+        Self { cluster, framework, task, command, is_waiting: Cell::new(false) }
+    }
+
+    /// Repeats a call to the task for as long as the allocator or its agent is away.
+    pub(crate) async fn persist<T>(
+        &self,
+        call: impl AsyncFn() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut refusals = 0;
+        loop {
+            match call().await {
+                Err(Error::Unreachable(cause)) => {
+                    refusals = 0;
+                    if !self.is_waiting.replace(true) {
+                        let command = self.command;
+                        note(&format!("{command}: the job cannot be reached: {cause}"));
+                        note(&format!("{command}: waiting for it; Ctrl-C gives up"));
+                    }
+                }
+                Err(Error::ConnectionBroke) => refusals = 0,
+                Err(_) if refusals < MAX_REFUSALS => refusals += 1,
+                done => return done,
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns its name.
+    pub(crate) async fn start(&self) -> Result<String, Error> {
         let start = async || {
             let command = node::command(node::START_SESSION, []);
-            cluster.exec(framework, task, command, mpsc::channel(1).1).await
+            self.cluster.exec(self.framework, self.task, command, mpsc::channel(1).1).await
         };
-        let name = String::from_utf8_lossy(&persist(start).await?).into_owned();
-        Ok(Self { cluster, framework, task, name })
+        Ok(String::from_utf8_lossy(&self.persist(start).await?).into_owned())
     }
 
     /// Starts a process that hangs up when the result is closed, which also SIGKILL does.
-    pub(crate) fn hang_up_at_exit(&self) -> Result<Option<ChildStdin>, Error> {
+    pub(crate) fn hang_up_at_exit(&self, name: &str) -> Result<Option<ChildStdin>, Error> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("headroom").args(["slurm", WATCHDOG, self.framework, self.task, &self.name]);
+        command.arg0("headroom").args(["slurm", WATCHDOG, self.framework, self.task, name]);
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Ok(child.map_err(Error::io("cannot start a watchdog"))?.stdin)
     }
 
-    /// `argv` is for [`node::ENTER`]. `own_name` is that of this command. Returns the exit code.
+    /// `argv` is for [`node::ENTER`]. Returns the exit code.
     pub(crate) async fn run(
         &self,
+        name: &str,
         argv: Vec<String>,
         has_terminal: bool,
-        own_name: &str,
     ) -> Result<u8, Error> {
         let link = ClientLink::new();
         let term = env::var("TERM").unwrap_or_default();
@@ -111,51 +128,19 @@ impl<'a> Session<'a> {
         send(&link, Input::Start(start)).await;
         tokio::select! {
             code = write_outputs(&link) => code,
-            Err(error) = self.stay_connected(&link, has_terminal, own_name) => Err(error),
+            Err(error) = self.persist(async || self.connect(name, &link, has_terminal).await) => Err(error),
             never = send_input(&link, has_terminal) => match never {},
             Err(error) = send_sizes(&link), if has_terminal => Err(error),
         }
     }
 
-    async fn stay_connected(
+    /// Returns when the connection has closed. Ctrl-C then acts on this process again.
+    async fn connect(
         &self,
+        name: &str,
         link: &ClientLink,
         has_terminal: bool,
-        own_name: &str,
     ) -> Result<Infallible, Error> {
-        let mut is_waiting = false;
-        let connect = async || {
-            let mut raw_mode = None;
-            let mut has_connected = false;
-            let on_data = || {
-                if std::mem::take(&mut is_waiting) {
-                    note(&format!("{own_name}: connected again"));
-                }
-                if has_terminal && !has_connected {
-                    raw_mode = RawMode::enable();
-                }
-                has_connected = true;
-            };
-            let closed = self.connect(link, on_data).await;
-            // Ctrl-C must work while the job cannot be reached.
-            drop(raw_mode);
-            match closed {
-                _ if has_connected => Err(Error::ConnectionBroke),
-                Err(error @ Error::Unreachable(_)) if !is_waiting => {
-                    is_waiting = true;
-                    note(&format!(
-                        "{own_name}: the job cannot be reached; waiting for it, Ctrl-C gives up"
-                    ));
-                    Err(error)
-                }
-                closed => closed.and(Err(Error::ConnectionBroke)),
-            }
-        };
-        persist(connect).await
-    }
-
-    /// Returns when the connection has closed.
-    async fn connect(&self, link: &ClientLink, mut on_data: impl FnMut()) -> Result<(), Error> {
         let (frames, input) = mpsc::channel(1);
         let write = async {
             let mut sent = Sent::default();
@@ -163,30 +148,44 @@ impl<'a> Session<'a> {
             pending().await
         };
         let mut unread = Vec::new();
+        let mut has_connected = false;
+        let mut raw_mode = None;
         let read = |mut data: Vec<u8>| {
-            on_data();
+            if self.is_waiting.take() {
+                note(&format!("{}: connected again", self.command));
+            }
+            if has_terminal && !has_connected {
+                raw_mode = RawMode::enable();
+            }
+            has_connected = true;
             unread.append(&mut data);
             Ok(link.accept(&mut unread)?)
         };
-        tokio::select! {
-            closed = self.attach(input, read) => closed,
+        let closed = tokio::select! {
+            closed = self.attach(name, input, read) => closed,
             never = write => never,
+        };
+        drop(raw_mode);
+        match closed {
+            Err(error) if !has_connected || matches!(error, Error::Link(_)) => Err(error),
+            _ => Err(Error::ConnectionBroke),
         }
     }
 
     async fn attach(
         &self,
+        name: &str,
         input: mpsc::Receiver<Input>,
         read: impl FnMut(Vec<u8>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let command = node::command(node::ATTACH_SESSION, [self.name.clone()]);
+        let command = node::command(node::ATTACH_SESSION, [name.to_owned()]);
         self.cluster.exec_streaming(self.framework, self.task, command, input, read).await
     }
 
-    async fn hang_up(&self) -> Result<(), Error> {
+    async fn hang_up(&self, name: &str) -> Result<(), Error> {
         let (frames, input) = mpsc::channel(1);
         let _ = frames.try_send(Input::Data(hang_up_frame()));
-        self.attach(input, |_| Ok(())).await
+        self.attach(name, input, |_| Ok(())).await
     }
 }
 
@@ -203,8 +202,9 @@ pub(crate) async fn hang_up_after_parent(
     let _ = setsid();
     let _ignored = signal(SignalKind::terminate());
     let _ = tokio::io::stdin().read_u8().await;
-    let session = Session { cluster, framework, task, name: name.to_owned() };
-    let done = timeout(WATCHDOG_TIMEOUT, persist(async || session.hang_up().await)).await;
+    let session = Session::new(cluster, framework, task, WATCHDOG);
+    let done =
+        timeout(WATCHDOG_TIMEOUT, session.persist(async || session.hang_up(name).await)).await;
     done.unwrap_or(Err(Error::ConnectionBroke)).map(|()| 0)
 }
 

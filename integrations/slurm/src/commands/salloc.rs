@@ -10,7 +10,10 @@ use crate::{
     request::{APPLIED, IGNORED, REFUSED, Request, refuse_any},
     syntax::options::{Operands, Table},
 };
-use std::ffi::OsString;
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal as _},
+};
 
 const USAGE: &str = "salloc [OPTIONS] [COMMAND [ARGUMENTS]]";
 const OWN: Table = "no-shell";
@@ -38,7 +41,11 @@ pub(crate) async fn run(
         }
         let shell = [interactive::shell()];
         let argv = if options.operands.is_empty() { &shell[..] } else { &options.operands };
-        let code = interactive::attend(cluster, &job, argv, "salloc").await?;
+        // A terminal would mix a command's errors into its output, and change its line ends.
+        let writes_to_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
+        let has_terminal =
+            io::stdin().is_terminal() && (writes_to_terminal || options.operands.is_empty());
+        let code = interactive::attend(cluster, &job, argv, has_terminal, "salloc").await?;
         say(&format!("Relinquishing job allocation {}", job.number));
         Ok(code)
     };

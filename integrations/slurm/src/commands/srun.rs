@@ -31,7 +31,7 @@ use std::{
     convert::Infallible,
     env,
     ffi::OsString,
-    io::{self, Read as _, Write},
+    io::{self, IsTerminal as _, Read as _, Write},
     os::unix::process::CommandExt as _,
     path::Path,
     time::Duration,
@@ -79,7 +79,14 @@ pub(crate) async fn run(
             check_first_node(&options)?;
             let export = options.get("export").unwrap_or_default();
             let caller = caller(options.get("chdir").unwrap_or_default(), export, false)?;
-            interactive::enter_running(cluster, id, &caller, &options.operands, true).await
+            interactive::enter_running(
+                cluster,
+                id,
+                &caller,
+                &options.operands,
+                io::stdin().is_terminal(),
+            )
+            .await
         }
         (None, Some(id), false) => {
             let argv = Vec::from_iter(["srun".into()].into_iter().chain(arguments.iter().cloned()));
@@ -129,7 +136,8 @@ async fn run_with_terminal(
     let say = interactive::notes("srun", options);
     let work = async {
         interactive::await_start(cluster, &job, say).await?;
-        interactive::attend(cluster, &job, &options.operands, "srun").await
+        interactive::attend(cluster, &job, &options.operands, io::stdin().is_terminal(), "srun")
+            .await
     };
     OwnedJob::new(cluster, &job, watchdog)?.run(work).await
 }

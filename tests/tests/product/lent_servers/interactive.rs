@@ -77,6 +77,9 @@ fn shells_see_what_a_batch_job_sees() {
     ann.until("squeue -h -j 5 -o %T | grep RUNNING");
     drop(shell);
     ann.until("sacct -nXP -o State -j 5 | grep CANCELLED");
+
+    ann.out(r#"script -qec "salloc sh -c 'echo out; echo error >&2' > redirected" /dev/null"#);
+    ann.out("echo out | cmp - redirected");
 }
 
 #[test]
