@@ -108,6 +108,12 @@ impl Process {
         Ok((Self { child: command.spawn()?, stdout, stderr: None }, Controls { stdin, window }))
     }
 
+    /// The process group that it leads. `None`: it has exited.
+    #[must_use]
+    pub fn group(&self) -> Option<Pid> {
+        self.child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw)
+    }
+
     /// Sends both outputs to their ends, and returns the exit code.
     pub async fn finish<F: Future<Output = ()>>(
         mut self,
@@ -133,10 +139,10 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         // While nobody has waited for it, its number is no other process's.
-        if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
+        if let Some(pid) = self.group() {
             // If it enters an isolated task, the command is its child.
-            for leader in children::of(pid).into_iter().chain([pid]) {
-                let _ = killpg(Pid::from_raw(leader), Signal::SIGKILL);
+            for leader in children::of(pid).into_iter().map(Pid::from_raw).chain([pid]) {
+                let _ = killpg(leader, Signal::SIGKILL);
             }
         }
     }

@@ -20,7 +20,10 @@ use crate::{
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{JobRecord, TaskState, WaitJobRequest, exec_input::Input};
-use nix::sys::signal::Signal;
+use nix::{
+    sys::signal::Signal,
+    unistd::{Uid, User},
+};
 use std::{env, ffi::OsString, process, time::Duration};
 use tokio::{
     sync::mpsc,
@@ -105,14 +108,32 @@ pub(crate) async fn await_start(
 pub(crate) async fn attend(
     cluster: &Cluster,
     job: &JobRecord,
-    argv: &[OsString],
+    argv: Vec<String>,
     has_terminal: bool,
     name: &str,
+    signals: &mut Signals,
 ) -> Result<u8, Error> {
-    let argv = text_of(argv)?;
     let task = task_id(job, None, 0);
     let session = Session::new(cluster, &job.framework_id, &task, name);
-    let done = async { session.run(&session.start().await?, argv, has_terminal).await }.await;
+    let done = match signals.interrupt(session.start()).await {
+        Ok(started) => session.run(&started, argv, has_terminal, signals).await,
+        Err(error) => Err(error),
+    };
+    if let Err(Error::Exit(_) | Error::Io { .. }) = done {
+        return done;
+    }
+    signals.interrupt(finish(cluster, job, &session, done, name)).await
+}
+
+/// Has the job exit as its command has, or says why it has ended before.
+async fn finish(
+    cluster: &Cluster,
+    job: &JobRecord,
+    session: &Session<'_>,
+    done: Result<u8, Error>,
+    name: &str,
+) -> Result<u8, Error> {
+    let task = task_id(job, None, 0);
     let is_told = match done {
         Ok(code) => {
             session.persist(async || tell_to_exit(cluster, job, &task, code).await).await.is_ok()
@@ -143,7 +164,7 @@ async fn tell_to_exit(
     cluster.exec(&job.framework_id, task, command, mpsc::channel(1).1).await.map(drop)
 }
 
-fn text_of(argv: &[OsString]) -> Result<Vec<String>, Error> {
+pub(crate) fn text_of(argv: &[OsString]) -> Result<Vec<String>, Error> {
     let invalid =
         |word| Error::Usage(format!("{word:?} is not UTF-8; put the command into a script"));
     argv.iter().map(|word| word.clone().into_string().map_err(invalid)).collect()
@@ -174,14 +195,13 @@ pub(crate) async fn enter_running(
     let name = session.start().await?;
     let _watchdog = session.hang_up_at_exit(&name)?;
     let mut signals = Signals::listen()?;
-    let done = tokio::select! {
-        done = session.run(&name, argv, has_terminal) => done,
-        signal = signals.next() => Ok(exit_code::of_signal(signal as i32)),
-    };
-    done.or_else(|error| {
-        error.report("srun");
-        Ok(KILLED)
-    })
+    match session.run(&name, argv, has_terminal, &mut signals).await {
+        done @ (Ok(_) | Err(Error::Exit(_) | Error::Io { .. })) => done,
+        Err(error) => {
+            error.report("srun");
+            Ok(KILLED)
+        }
+    }
 }
 
 /// Into the job's directory on that task's node.
@@ -202,5 +222,7 @@ async fn write_file(
 
 /// The user's.
 pub(crate) fn shell() -> OsString {
-    env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into())
+    let of_account = || Some(User::from_uid(Uid::effective()).ok()??.shell.into());
+    let named = env::var_os("SHELL").or_else(of_account);
+    named.filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into())
 }

@@ -40,6 +40,17 @@ impl Signals {
         }
     }
 
+    /// Does `work` until a signal stops this command.
+    pub(crate) async fn interrupt<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        tokio::select! {
+            done = work => done,
+            signal = self.next() => Err(Error::Exit(exit_code::of_signal(signal as i32))),
+        }
+    }
+
     pub(crate) async fn next_interrupt(&mut self) {
         self.interrupt.recv().await;
     }
@@ -61,18 +72,6 @@ impl<'a> OwnedJob<'a> {
     ) -> Result<Self, Error> {
         (watchdog.watch)(job.number, job.submitted_ms);
         Ok(Self { cluster, job, watchdog, signals: Signals::listen()? })
-    }
-
-    /// Does `work` until a signal stops this command.
-    pub(crate) async fn run(
-        mut self,
-        work: impl Future<Output = Result<u8, Error>>,
-    ) -> Result<u8, Error> {
-        let done = tokio::select! {
-            done = work => done,
-            signal = self.signals.next() => Err(Error::Exit(exit_code::of_signal(signal as i32))),
-        };
-        self.release(done).await
     }
 
     /// Fails only if the allocator is unreachable: the job may have finished already.

@@ -14,6 +14,7 @@ use crate::{
     cluster::Cluster,
     error::{Error, note},
     node,
+    owned_job::Signals,
     session_link::{Link, Sent, hang_up_frame},
 };
 use headroom_client::{
@@ -25,15 +26,20 @@ use headroom_proto::v1::{
     exec_start::Action,
 };
 use headroom_server::exec_process::PIECE_BYTES;
-use nix::{sys::signal::Signal, unistd::setsid};
+use nix::{
+    sys::signal::{SigSet, Signal},
+    unistd::setsid,
+};
 use std::{
     cell::Cell,
     convert::Infallible,
     env,
     ffi::OsString,
     future::pending,
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, IsTerminal as _, Read as _},
+    pin::pin,
     process::Stdio,
+    thread,
     time::Duration,
 };
 use tokio::{
@@ -47,6 +53,8 @@ use tokio::{
 /// Followed by the framework, the task and the name of a session.
 pub(crate) const WATCHDOG: &str = "watch-session";
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(600);
+/// For a command that has got SIGTERM. Slurm's `KillWait` has this default.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(500);
 /// A daemon that stops can refuse a call that its successor takes.
 const MAX_REFUSALS: u32 = 2;
@@ -114,24 +122,35 @@ impl<'a> Session<'a> {
         Ok(child.map_err(Error::io("cannot start a watchdog"))?.stdin)
     }
 
-    /// `argv` is for [`node::ENTER`]. Returns the exit code.
+    /// `argv` is for [`node::ENTER`]. Returns the exit code, or [`Error::Exit`] after a signal.
     pub(crate) async fn run(
         &self,
         name: &str,
         argv: Vec<String>,
         has_terminal: bool,
+        signals: &mut Signals,
     ) -> Result<u8, Error> {
         let link = ClientLink::new();
         let term = env::var("TERM").unwrap_or_default();
         let command = ExecCommand { argv, terminal: has_terminal.then(terminal::size), term };
         let start = ExecStart { action: Some(Action::Command(command)), ..ExecStart::default() };
         send(&link, Input::Start(start)).await;
-        tokio::select! {
-            code = write_outputs(&link) => code,
-            Err(error) = self.persist(async || self.connect(name, &link, has_terminal).await) => Err(error),
-            never = send_input(&link, has_terminal) => match never {},
-            Err(error) = send_sizes(&link), if has_terminal => Err(error),
+        let mut running = pin!(async {
+            let connect = async || self.connect(name, &link, has_terminal).await;
+            tokio::select! {
+                code = write_outputs(&link) => code,
+                Err(error) = self.persist(connect) => Err(error),
+                never = send_input(&link, has_terminal) => match never {},
+                Err(error) = send_sizes(&link), if has_terminal => Err(error),
+            }
+        });
+        let done = signals.interrupt(&mut running).await;
+        // A shell ignores SIGTERM.
+        if matches!(done, Err(Error::Exit(_))) && !has_terminal && !self.is_waiting.get() {
+            link.terminate();
+            let _ = timeout(GRACE_PERIOD, signals.interrupt(running)).await;
         }
+        done
     }
 
     /// Returns when the connection has closed. Ctrl-C then acts on this process again.
@@ -213,18 +232,28 @@ async fn send(link: &ClientLink, input: Input) {
 }
 
 async fn send_input(link: &ClientLink, has_terminal: bool) -> Infallible {
-    let mut stdin = tokio::io::stdin();
-    let mut piece = vec![0; PIECE_BYTES];
-    loop {
-        match stdin.read(&mut piece).await {
-            Ok(length @ 1..) => send(link, Input::Data(piece[..length].to_vec())).await,
-            // Ctrl-D between two connections does not close a terminal.
-            Ok(0) if has_terminal => sleep(PAUSE).await,
-            _ => break,
-        }
+    let (sender, mut pieces) = mpsc::channel(1);
+    thread::spawn(move || read_input(&sender, has_terminal));
+    while let Some(piece) = pieces.recv().await {
+        send(link, Input::Data(piece)).await;
     }
     send(link, Input::Closed(true)).await;
     pending().await
+}
+
+fn read_input(pieces: &mpsc::Sender<Vec<u8>>, has_terminal: bool) {
+    // In the background, a read from the terminal then fails, and does not stop this process.
+    let _ = SigSet::from(Signal::SIGTTIN).thread_block();
+    let mut piece = vec![0; PIECE_BYTES];
+    while !pieces.is_closed() {
+        match io::stdin().read(&mut piece) {
+            Ok(length @ 1..) => _ = pieces.blocking_send(piece[..length].to_vec()),
+            // Ctrl-D between two connections does not close the command's terminal.
+            Ok(0) if has_terminal => thread::sleep(PAUSE),
+            Err(_) if io::stdin().is_terminal() => thread::sleep(PAUSE),
+            _ => return,
+        }
+    }
 }
 
 async fn send_sizes(link: &ClientLink) -> Result<(), Error> {

@@ -26,6 +26,9 @@ struct Frame {
     message: Option<Vec<u8>>,
     #[prost(bool, tag = "4")]
     hangs_up: bool,
+    /// The command is to get SIGTERM. As a message, that could wait behind input that the command does not read.
+    #[prost(bool, tag = "5")]
+    terminates: bool,
 }
 
 impl Frame {
@@ -84,12 +87,15 @@ impl Queue {
 pub(crate) struct Sent {
     next: u64,
     taken: Option<u64>,
+    terminates: bool,
 }
 
 #[derive(Debug, Default)]
 struct End {
     outbox: Queue,
     inbox: Queue,
+    terminates: bool,
+    is_terminated: bool,
 }
 
 impl End {
@@ -98,11 +104,13 @@ impl End {
         let number = sent.next.max(self.outbox.first);
         let message = self.outbox.messages.get((number - self.outbox.first) as usize).cloned();
         let taken = self.inbox.first;
-        if message.is_none() && sent.taken == Some(taken) {
+        let terminates = self.terminates;
+        if message.is_none() && sent.taken == Some(taken) && sent.terminates == terminates {
             return None;
         }
-        *sent = Sent { next: number + u64::from(message.is_some()), taken: Some(taken) };
-        Some(Frame { taken, number, message, hangs_up: false }.to_wire())
+        *sent =
+            Sent { next: number + u64::from(message.is_some()), taken: Some(taken), terminates };
+        Some(Frame { taken, number, message, terminates, hangs_up: false }.to_wire())
     }
 
     fn accept(&mut self, unread: &mut Vec<u8>) -> Result<(), LinkError> {
@@ -124,6 +132,7 @@ impl End {
         if frame.hangs_up {
             return Err(LinkError::HungUp);
         }
+        self.is_terminated |= frame.terminates;
         while self.outbox.first < frame.taken.min(self.outbox.end()) {
             self.outbox.pop();
         }
@@ -161,6 +170,15 @@ impl<Out: Message, In: Message + Default> Link<Out, In> {
     pub(crate) async fn receive(&self) -> Result<In, LinkError> {
         let next = self.change_when(|end| !end.inbox.messages.is_empty(), |end| end.inbox.pop());
         Ok(In::decode(&next.await.flatten().unwrap_or_default()[..])?)
+    }
+
+    pub(crate) fn terminate(&self) {
+        self.end.send_modify(|end| end.terminates = true);
+    }
+
+    /// Returns when the other end has called [`Self::terminate`].
+    pub(crate) async fn terminated(&self) {
+        let _ = self.end.subscribe().wait_for(|end| end.is_terminated).await;
     }
 
     /// The bytes that a connection must send next.

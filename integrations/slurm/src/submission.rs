@@ -44,6 +44,15 @@ const MAX_NAME_CHARS: usize = 40;
 /// Older jobs of a name have finished before these start.
 const MAX_SINGLETON_JOBS: usize = 50;
 
+/// The one that a job or step gets from this process.
+pub(crate) fn own_umask() -> u32 {
+    // It can only be read by setting it.
+    let own = umask(Mode::all());
+    umask(own);
+    let named = env::var("SLURM_UMASK").ok().and_then(|text| u32::from_str_radix(&text, 8).ok());
+    named.unwrap_or(own.bits())
+}
+
 /// Completes `spec`, which has the program and its files. The job's name is `name` unless the request has one.
 pub(crate) fn describe(
     options: &Options,
@@ -73,13 +82,8 @@ pub(crate) fn describe(
         task_numbers: request.array.as_ref().and_then(|(indices, _)| TaskNumbers::of(indices)),
         ..Summary::default()
     };
-    // It can only be read by setting it.
-    let own_umask = umask(Mode::all());
-    umask(own_umask);
-    let named_umask =
-        env::var("SLURM_UMASK").ok().and_then(|text| u32::from_str_radix(&text, 8).ok());
     Ok(JobSpec {
-        umask: named_umask.or(Some(own_umask.bits())),
+        umask: Some(own_umask()),
         limits: Limits::of_this_process(&options.list("propagate"))?,
         summary,
         directory: directory.into_os_string().into_string().map_err(not_text)?,

@@ -10,6 +10,7 @@ use crate::{
     request::{APPLIED, IGNORED, REFUSED, Request, refuse_any},
     syntax::options::{Operands, Table},
 };
+use nix::unistd::{getpgrp, tcgetpgrp};
 use std::{
     ffi::OsString,
     io::{self, IsTerminal as _},
@@ -32,22 +33,32 @@ pub(crate) async fn run(
     let say = interactive::notes("salloc", &options);
     let named = options.operands.first().map_or("interactive".into(), |it| it.to_string_lossy());
     let request = Request::of(&options)?;
+    let is_shell = options.operands.is_empty();
+    let shell = [interactive::shell()];
+    let argv = interactive::text_of(if is_shell { &shell } else { &options.operands })?;
     let job = interactive::submit(cluster, &options, request, "salloc", &named).await?;
+    let mut owned = OwnedJob::new(cluster, &job, watchdog)?;
+    let signals = &mut owned.signals;
     let work = async {
-        interactive::await_start(cluster, &job, say).await?;
+        signals.interrupt(interactive::await_start(cluster, &job, say)).await?;
         say(&format!("Granted job allocation {}", job.number));
         if options.has("no-shell") {
             return Ok(0);
         }
-        let shell = [interactive::shell()];
-        let argv = if options.operands.is_empty() { &shell[..] } else { &options.operands };
-        // A terminal would mix a command's errors into its output, and change its line ends.
-        let writes_to_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
-        let has_terminal =
-            io::stdin().is_terminal() && (writes_to_terminal || options.operands.is_empty());
-        let code = interactive::attend(cluster, &job, argv, has_terminal, "salloc").await?;
+        let has_terminal = io::stdin().is_terminal() && (is_shell || owns_terminal());
+        let code =
+            interactive::attend(cluster, &job, argv, has_terminal, "salloc", signals).await?;
         say(&format!("Relinquishing job allocation {}", job.number));
         Ok(code)
     };
-    OwnedJob::new(cluster, &job, watchdog)?.run(work).await
+    let done = work.await;
+    owned.release(done).await
+}
+
+/// Otherwise a command gets no terminal: that would mix its errors into a redirected output and change the line ends,
+/// or stop this process in the background.
+fn owns_terminal() -> bool {
+    io::stdout().is_terminal()
+        && io::stderr().is_terminal()
+        && tcgetpgrp(io::stdin()) == Ok(getpgrp())
 }

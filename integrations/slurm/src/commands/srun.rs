@@ -104,6 +104,7 @@ fn caller(chdir: &str, export: &str, is_step: bool) -> Result<Caller, Error> {
         directory: Bytes::of(here.join(chdir).components().as_path()),
         environment: environment::to_bytes(&environment::export_own(export)),
         is_step,
+        umask: Some(submission::own_umask()),
     })
 }
 
@@ -131,15 +132,17 @@ async fn run_with_terminal(
     cluster: &Cluster,
     watchdog: Watchdog,
 ) -> Result<u8, Error> {
-    let command = options.operands[0].to_string_lossy();
-    let job = interactive::submit(cluster, options, request, "srun", &command).await?;
+    let argv = interactive::text_of(&options.operands)?;
+    let job = interactive::submit(cluster, options, request, "srun", &argv[0]).await?;
     let say = interactive::notes("srun", options);
+    let mut owned = OwnedJob::new(cluster, &job, watchdog)?;
+    let signals = &mut owned.signals;
     let work = async {
-        interactive::await_start(cluster, &job, say).await?;
-        interactive::attend(cluster, &job, &options.operands, io::stdin().is_terminal(), "srun")
-            .await
+        signals.interrupt(interactive::await_start(cluster, &job, say)).await?;
+        interactive::attend(cluster, &job, argv, io::stdin().is_terminal(), "srun", signals).await
     };
-    OwnedJob::new(cluster, &job, watchdog)?.run(work).await
+    let done = work.await;
+    owned.release(done).await
 }
 
 fn check(options: &Options) -> Result<(), Error> {

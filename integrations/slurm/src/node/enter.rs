@@ -35,6 +35,7 @@ pub(crate) struct Caller {
     pub(crate) environment: Vec<(Bytes, Bytes)>,
     /// As in Slurm, such a step has one task for each node unless it says otherwise.
     pub(crate) is_step: bool,
+    pub(crate) umask: Option<u32>,
 }
 
 impl Caller {
@@ -52,6 +53,7 @@ impl Caller {
         });
         inherited.extend(self.environment);
         job.is_login = false;
+        job.umask = self.umask.or(job.umask);
         match self.directory.get().into_string() {
             Ok(directory) if Path::new(&directory).is_dir() => job.directory = directory,
             _ => note(&format!(

@@ -13,7 +13,7 @@ use headroom_proto::v1::{
 use headroom_server::exec_process::{Controls, PIECE_BYTES, Process, Terminal};
 use nix::{
     errno::Errno,
-    sys::signal::kill,
+    sys::signal::{SIGTERM, kill, killpg},
     unistd::{Pid, setsid},
 };
 use std::{
@@ -150,7 +150,16 @@ async fn run_command(link: &NodeLink) -> Result<i32, Error> {
     let terminal = terminal.map(|size| Terminal { size, multiplexer: "/dev/ptmx".into() });
     let (process, controls) =
         Process::spawn(command, terminal).map_err(Error::io("cannot start the command"))?;
+    let group = process.group();
+    let terminate = async {
+        link.terminated().await;
+        if let Some(group) = group {
+            let _ = killpg(group, SIGTERM);
+        }
+        pending().await
+    };
     tokio::select! {
+        never = terminate => never,
         code = process.finish(|output| send(link, output)) => code.map_err(Error::io("cannot wait for the command")),
         Err(error) = feed(link, controls) => Err(error.into()),
     }

@@ -208,3 +208,29 @@ fn a_step_from_outside_does_not_run_again_in_a_requeued_job() {
     ann.until("test $(wc -l < job.starts) = 2");
     assert_eq!(ann.out("cat step.starts"), "started");
 }
+
+#[test]
+fn a_command_can_clean_up_after_a_signal_and_runs_in_the_background() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.login.shell("ann");
+    ann.out("salloc --no-shell");
+    assert_eq!(ann.out("umask 077; srun --jobid 1 sh -c umask"), "0077");
+    ann.write_file(
+        "trap.sh",
+        "trap 'sleep 1; echo cleaned; exit 5' TERM; touch ready; sleep 600 & wait\n",
+    );
+    for command in ["srun --jobid 1", "salloc"] {
+        // Its input is full, because the command reads none.
+        let done = ann.run(&format!(
+            "rm -f ready; {command} sh trap.sh < /dev/zero &
+            until [ -e ready ]; do sleep 0.1; done; sleep 1; kill $!; wait $!"
+        ));
+        assert!(done.code == 143 && done.out.contains("cleaned"), "{done:?}");
+
+        let typed = format!("{command} sh -c 'sleep 2; exit 4' &\nsleep 1\nwait $!; exit $?\n");
+        ann.write_file("typed", &typed);
+        let done = ann.run("script -qec 'bash -i' /dev/null < typed");
+        assert_eq!(done.code, 4, "{done:?}");
+    }
+    ann.until("sacct -nXP -o State -j 2 | grep CANCELLED");
+}
