@@ -83,27 +83,57 @@ with joblib.parallel_config("headroom"):
     def test_joblib_gives_each_call_what_a_generator_has_yielded(self) -> None:
         code = """
 import joblib, numpy, warnings, headroom_cluster.joblib
-def refill(buffer, numbers):
+def refill(buffer, numbers, part):
     for number in numbers:
-        buffer[-1] = number
+        buffer[part] = [number] * len(buffer[part])
         yield joblib.delayed(lambda it: int(it[-1]))(buffer)
-def results(buffer, numbers):
+def results(buffer, numbers, part=slice(-1, None)):
     with warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always", RuntimeWarning)
-        is_right = joblib.Parallel(2, batch_size=3)(refill(buffer, numbers)) == numbers
-    return is_right, sum("has changed" in str(it.message) for it in warned)
+        is_right = joblib.Parallel(2, batch_size=3)(refill(buffer, numbers, part)) == numbers
+    return f"{is_right} {sum('has changed' in str(it.message) for it in warned)}"
 with joblib.parallel_config("headroom"):
     for buffer in (numpy.zeros(3), numpy.zeros(100_000), numpy.zeros(1_000_000), [0.5] * 100_000):
-        print(*results(buffer, [1, 2, 2, 2, *range(20)]), *results(buffer, [7] * 9), *results(buffer, [1, 1, 1, 2]))
+        print(results(buffer, [1, 2, 2, 2, *range(20)]), results(buffer, [7] * 9), end=" ")
+        print(results(buffer, [1, 1, 1, 2, 3, 1], slice(-1, None, -10)), results(buffer, [1, 1, 1, 2]))
 """
         done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
-        self.expect(done, "\n".join(["True 0 True 0 True 0"] * 2 + ["True 0 True 0 False 1"] * 2))
+        self.expect(done, "\n".join("True 0 " * 3 + last for last in ("True 0", "True 0", "False 1", "False 1")))
+
+    def test_joblib_s_generators_can_be_chained_abandoned_and_exit(self) -> None:
+        code = """
+import joblib, sys, time, warnings, headroom_cluster.joblib
+from joblib import Parallel, delayed
+warnings.simplefilter("ignore", UserWarning)
+def exit_late():
+    yield from (delayed(abs)(number) for number in range(20))
+    sys.exit(7)
+with joblib.parallel_config("headroom"):
+    first = Parallel(2, return_as="generator")(delayed(abs)(number) for number in range(20))
+    print(sum(Parallel(2)(delayed(abs)(number) for number in first)))
+    reused = Parallel(4, return_as="generator", pre_dispatch=4, batch_size=1)
+    for _ in range(3):
+        abandoned = reused(delayed(time.sleep)(number and 1) for number in range(100))
+        next(abandoned)
+        time.sleep(0.2)
+        abandoned.close()
+        print(*reused(delayed(abs)(number) for number in range(2)))
+    try:
+        Parallel(2)(exit_late())
+    except SystemExit as error:
+        print(error.code)
+"""
+        self.expect(run(self.project({"requirements.txt": "joblib"}), code), "190\n0 1\n0 1\n0 1\n7")
 
     def test_a_class_that_comes_back_keeps_its_globals(self) -> None:
         code = """
 from headroom_cluster import Executor
 FACTOR = 1
-class Model(Exception):
+class Registered(Exception):
+    subclasses = []
+    def __init_subclass__(cls):
+        cls.subclasses.append(cls.__name__)
+class Model(Registered):
     def scale(self):
         return FACTOR
 def fail():
@@ -115,9 +145,9 @@ with Executor() as cluster:
     error = cluster.submit(fail).exception()
     FACTOR = 2
     print(type(model) is Model, model.scale(), error.scale(), cluster.submit(model.scale).result())
-    print(cluster.submit(make_class).result().scale())
+    print(cluster.submit(make_class).result().scale(), *Registered.subclasses)
 """
-        self.expect(run(self.project({"requirements.txt": ""}), code), "True 2 2 2\n5")
+        self.expect(run(self.project({"requirements.txt": ""}), code), "True 2 2 2\n5 Model")
 
     def test_joblib_keeps_to_n_jobs(self) -> None:
         code = """

@@ -29,8 +29,6 @@ MAX_INLINE_BYTES = 32 << 10
 # So many buffers of a pickle, such as the data of NumPy's arrays, are objects of their own if they have this size.
 MAX_BUFFERS = 64
 MIN_BUFFER_BYTES = 64 << 10
-# joblib's own backend sees each change of an array up to this size.
-MAX_CHEAP_BUFFER_BYTES = 1 << 20
 SMALL = (bool, int, float, type(None))
 IMMUTABLE = (*SMALL, str, bytes)
 CACHED_FUNCTION = type(functools.lru_cache(int))
@@ -40,7 +38,10 @@ Reference = tuple[bytes | str, list[str]]
 # The arguments of a call, perhaps behind its function.
 Row = tuple[Any, ...]
 
+# cloudpickle's functions that make a class. Their last argument but one is an ID of it.
+CLASS_MAKERS = ("_make_skeleton_class", "_make_skeleton_enum")
 _SENT_CLASSES: weakref.WeakSet[type] = weakref.WeakSet()
+_SENT_CLASSES_BY_ID: weakref.WeakValueDictionary[str, type] = weakref.WeakValueDictionary()
 
 
 @dataclass(frozen=True)
@@ -135,7 +136,7 @@ class Packer:
             Pickler(io.BytesIO(), self, forget_buffer).dump(value)
 
     def _pack_once(self, key: object, value: object) -> Packed:
-        packed = self.known.get(key, lambda: self.pack(value))
+        packed = self.known.get(key, value, lambda: self.pack(value))
         if not packed.is_stored:
             self.known.forget(key)
         self.known.trim()
@@ -148,7 +149,7 @@ class Packer:
         key = _address(data)
         if not key:
             return self._spool.add(data)
-        spooled = self.known.get(key, lambda: self._spool.add(data), is_cheap=data.nbytes <= MAX_CHEAP_BUFFER_BYTES)
+        spooled = self.known.get(key, data, lambda: self._spool.add(data))
         self.known.trim()
         return spooled
 
@@ -209,8 +210,9 @@ class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
         if kind is CACHED_FUNCTION and (value.__module__ == "__main__" or "<locals>" in value.__qualname__):
             return _cached, (value.__wrapped__, value.cache_parameters())
         reduced = super().reducer_override(value)
-        if issubclass(kind, type) and reduced is not NotImplemented:
+        if issubclass(kind, type) and reduced is not NotImplemented and reduced[0].__name__ in CLASS_MAKERS:
             _SENT_CLASSES.add(value)
+            _SENT_CLASSES_BY_ID[reduced[1][-2]] = value
         if kind is types.FunctionType and reduced is not NotImplemented and self._directory:
             file = _relative(value.__globals__.get("__file__"), self._directory)
             if file and len(reduced) == 6:
@@ -222,14 +224,21 @@ class ResultUnpickler(pickle.Unpickler):
     """Leaves this process's classes as they are.
 
     cloudpickle would replace the attributes of a class that comes back, such as one of `__main__`. Its methods would
-    then have copies of the globals, and see no later change.
+    then have copies of the globals, and see no later change. It would also call `__init_subclass__` for a copy.
     """
 
     def find_class(self, module: str, name: str) -> Any:  # noqa: ANN401
         found = super().find_class(module, name)
+        if name in CLASS_MAKERS and module.startswith("cloudpickle."):
+            return functools.partial(_find_or_make_class, found)
         if name == "_class_setstate" and module.startswith("cloudpickle."):
             return lambda kind, state: kind if kind in _SENT_CLASSES else found(kind, state)
         return found
+
+
+def _find_or_make_class(make: Callable[..., type], *arguments: Any) -> type:  # noqa: ANN401
+    sent = _SENT_CLASSES_BY_ID.get(arguments[-2])
+    return make(*arguments) if sent is None else sent
 
 
 def _writes_to_file(value: Any) -> bool:  # noqa: ANN401

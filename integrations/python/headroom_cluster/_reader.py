@@ -21,6 +21,7 @@ Outcome = tuple[list[Any], BaseException | None]
 
 CANCELLED = 143
 MAX_WARNINGS = 100
+GROUP_LINE = re.compile(r"^  \| (\S.*\(\d+ sub-exceptions?\))$", re.MULTILINE)
 FRAME_WITHOUT_LINE = re.compile(r'^  File "(.+)", line (\d+), in .+\n(?!    )', re.MULTILINE)
 HINTS = {
     "ModuleNotFoundError": "Name the package in requirements.txt or uv.lock, or send its folder; see `Options`.",
@@ -140,7 +141,8 @@ def _unpickle(file: IO[bytes]) -> Outcome:
 
 
 def _remote_error(text: str, pickled: bytes) -> BaseException:
-    last_line = text.splitlines()[-1]
+    # A group's own line comes before those of its members.
+    last_line = next(iter(GROUP_LINE.findall(text)), text.splitlines()[-1])
     try:
         error: BaseException = ResultUnpickler(io.BytesIO(pickled)).load()
     except Exception:

@@ -1,15 +1,21 @@
 """Remembers large values by their identity, so that one that many calls share is pickled and hashed once.
 
-To notice every change, it would have to be read for each call. A generator that reuses a value changes it before the
-second call, so a value that has not changed by then is read again only at the end.
+To notice every change, it would have to be read for each call. So it is read for its second call and at the end, and
+between them whenever a sample of it has changed. Once it has changed, it is read for each call.
 """
 
+import math
 import warnings
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, TypeVar
 
 MAX_REMEMBERED = 256
+# joblib's own backend sees each change of an array up to this size.
+MAX_CHEAP_BUFFER_BYTES = 1 << 20
+SAMPLE_SIZE = 4096
+WORD_BYTES = 8
 
 T = TypeVar("T")
 
@@ -21,7 +27,8 @@ class _Entry:
     stored: Any
     last_call: int
     has_changed: bool = False
-    is_trusted: bool = False
+    sample: object = None
+    """None: the value is read for its next call."""
     is_unchecked: bool = False
 
 
@@ -40,18 +47,18 @@ class StoredValues:
         """From here on, values may have changed."""
         self._call += 1
 
-    def get(self, key: object, store: Callable[[], T], *, is_cheap: bool = False) -> T:
-        """`store` gives equal results for as long as the value stays the same. What is cheap is read for each call."""
+    def get(self, key: object, value: object, store: Callable[[], T]) -> T:
+        """`store` gives equal results for as long as the value stays the same."""
         entry = self._entries.pop(key, None) or _Entry(store, store(), self._call)
         if entry.last_call != self._call:
             entry.last_call = self._call
-            if entry.is_trusted:
-                entry.is_unchecked = True
-            else:
+            sample = None if entry.has_changed else _sample(value)
+            entry.is_unchecked = sample is not None and sample == entry.sample
+            if not entry.is_unchecked:
                 fresh = store()
                 entry.has_changed |= fresh != entry.stored
-                entry.is_trusted = not (entry.has_changed or is_cheap)
                 entry.stored = fresh
+                entry.sample = sample
         self._entries[key] = entry
         stored: T = entry.stored
         return stored
@@ -68,10 +75,38 @@ class StoredValues:
             _check(entry)
 
 
+def _sample(value: object) -> object:
+    """None: the whole value is to be read."""
+    if type(value) is memoryview:
+        if value.nbytes <= MAX_CHEAP_BUFFER_BYTES:
+            return None
+        words = value[: value.nbytes - value.nbytes % WORD_BYTES].cast("Q")
+        return words[:: _stride(len(words))].tobytes()
+    if type(value) is list:
+        items = value[:: _stride(len(value))]
+        # Having the items keeps others from getting their IDs.
+        return len(value), [*map(id, items)], _Kept(items)
+    return ()
+
+
+@dataclass
+class _Kept:
+    items: list[object] = field(compare=False)
+
+
+@lru_cache
+def _stride(length: int) -> int:
+    """A prime, so that the sample has items of all columns of a table."""
+    stride = length // SAMPLE_SIZE or 1
+    while any(stride % divisor == 0 for divisor in range(2, math.isqrt(stride) + 1)):
+        stride += 1
+    return stride
+
+
 def _check(entry: _Entry) -> None:
     if entry.is_unchecked and entry.store() != entry.stored:
         warnings.warn(
-            "a large argument has changed after several calls had shared it, and later calls have got its first "
+            "a large argument has changed after several calls had shared it, and later calls may have got its earlier "
             "value; give a call a copy of what you change",
             RuntimeWarning,
             stacklevel=1,

@@ -9,6 +9,8 @@
 import copy
 import functools
 import math
+import queue
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -31,29 +33,53 @@ def _default_executor() -> Executor:
     return Executor()
 
 
-class _PackedItems(map):  # type: ignore[type-arg]
-    """Items that are packed as they are yielded."""
-
-
-def _pack_when_yielded(parallel: Parallel, pack: Callable[[Item], Item]) -> None:
+class _PackedItems:
     """joblib takes several items before it submits the first, and a generator may refill an argument meanwhile."""
-    dispatch = functools.partial(type(parallel).dispatch_one_batch, parallel)
 
-    def pack_if_possible(item: Item) -> Item:
+    def __init__(self, items: Iterator[Item], pack: Callable[[Item], Item]) -> None:
+        self._items = items
+        self._pack = pack
+
+    def __iter__(self) -> Iterator[Item]:
+        return self
+
+    def __next__(self) -> Item:
         try:
-            return pack(item)
+            item = next(self._items)
+        except SystemExit as error:
+            # It would end only this thread. As the outcome of a call, it reaches the caller.
+            return sys.exit, (error.code,), {}
+        try:
+            return self._pack(item)
         except Exception:
             # `submit` tries again, and can report the error.
             return item
 
-    def dispatch_packed(items: Iterator[Item]) -> object:
-        packed = items if isinstance(items, _PackedItems) else _PackedItems(pack_if_possible, items)
+
+class _Dispatcher:
+    """Takes the place of `Parallel.dispatch_one_batch`, since a backend has no other way to see items as they come."""
+
+    def __init__(self, parallel: Parallel, pack: Callable[[Item], Item]) -> None:
+        self._parallel = parallel
+        self._pack = pack
+        self._call_id = None
+
+    def __call__(self, items: Iterator[Item]) -> object:
+        parallel = self._parallel
+        if (call_id := getattr(parallel, "_call_id", None)) != self._call_id:
+            self._call_id = call_id
+            # joblib would add the batches that an aborted call has left to the results of this one.
+            parallel._ready_batches = queue.Queue()
+        packed = items if isinstance(items, _PackedItems) else _PackedItems(items, self._pack)
         # joblib knows this iterator by its identity, and makes its last batches smaller.
         if items is getattr(parallel, "_original_iterator", None):
             parallel._original_iterator = packed
-        return dispatch(packed)
+        return type(parallel).dispatch_one_batch(parallel, packed)
 
-    parallel.dispatch_one_batch = dispatch_packed
+
+def _in_own_thread(callback: Callable[[Future[Any]], None], future: Future[Any]) -> None:
+    """joblib's callback runs the user's generator, which may wait for other calls."""
+    threading.Thread(target=callback, args=[future], name="headroom-joblib", daemon=True).start()
 
 
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
@@ -73,8 +99,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         count: int = super().configure(n_jobs, parallel, **settings)
         # joblib submits more than `n_jobs` batches, and expects the size of a pool to hold them back.
         self._max_sent = count if count < self._executor._max_workers else math.inf
-        if hasattr(parallel, "dispatch_one_batch"):
-            _pack_when_yielded(parallel, self._pack)
+        if isinstance(parallel, Parallel):
+            parallel.dispatch_one_batch = _Dispatcher(parallel, self._pack)
         return count
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
@@ -126,7 +152,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
             # joblib also calls this from a callback, where an exception would leave it waiting for ever.
             future.set_exception(error)
         if callback:
-            future.add_done_callback(callback)
+            future.add_done_callback(functools.partial(_in_own_thread, callback))
         self._send_held()
         return future
 
