@@ -54,7 +54,7 @@ use headroom_proto::v1::{
 use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log::AUDIT;
 use std::path::{Path, PathBuf};
-use task_lookup::{Found, find_in_job, find_task};
+use task_lookup::{Found, check_reported, find_in_job, find_task};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 use usage_report::UsageSampler;
@@ -112,10 +112,22 @@ impl OperatorService {
 
     async fn find(&self, task: String, framework: String) -> Result<Found, Status> {
         let found = self.driver.query_all(move |state, history, jobs| {
+            check_reported(state, &jobs.engine, &task, &framework)?;
             let in_job = find_in_job(state, &jobs.engine, &task, &framework);
             in_job.map_or_else(|| find_task(state, history, &task, &framework), Ok)
         });
         found.await?
+    }
+
+    pub(super) async fn check_reported(
+        &self,
+        task: String,
+        framework: String,
+    ) -> Result<(), Status> {
+        let checked = self.driver.query_all(move |state, _, jobs| {
+            check_reported(state, &jobs.engine, &task, &framework)
+        });
+        checked.await?
     }
 
     /// Changes roles or reservations, if the caller may change just these.

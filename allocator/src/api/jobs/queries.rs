@@ -104,10 +104,15 @@ impl JobService {
         request: v1::ReadJobLogRequest,
     ) -> Result<v1::ReadLogResponse, Status> {
         let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id, timestamps } = request;
-        let task = self.find(rights, job, false).await?.1.task;
-        let task = task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
+        let found = self.find(rights, job, false).await?.1;
+        let task = found.task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
         let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
         let attempt = attempts.find(|attempt| start_id.is_empty() || attempt.start_id == start_id);
+        if attempt.is_none()
+            && let Some(job) = found.job
+        {
+            self.operator.check_reported(task.task_id.clone(), job.framework_id).await?;
+        }
         let unstarted =
             || Status::not_found(format!("{} has no such attempt with output", task.task_id));
         let v1::TaskAttempt { task_id, framework_id, start_id, .. } =

@@ -6,6 +6,7 @@ use headroom_allocator_core::{
     machine::State,
     tasks::{EndedTask, Task},
 };
+use headroom_jobs::task::Phase;
 use headroom_jobs::{engine::Engine, job::Job};
 use std::sync::Arc;
 use tonic::Status;
@@ -82,6 +83,23 @@ pub(super) fn find_in_job(
     {
         Some(task) => Some(Found { owner: owner(job), ..Found::of(task) }),
         None => find_attempt(engine, framework, name, None).map(|(found, _)| found),
+    }
+}
+
+/// A new leader knows a job's running task only when its agent has connected. Until then it is neither absent nor over.
+pub(super) fn check_reported(
+    state: &State,
+    engine: &Engine,
+    name: &str,
+    framework: &str,
+) -> Result<(), Status> {
+    let job = framework.parse().ok().and_then(|framework| engine.of_framework(framework));
+    let phase = job.and_then(|job| Some(&job.tasks.get(job.task(name)?.position?).phase));
+    match phase {
+        Some(Phase::Launched { handle, .. }) if state.tasks.by_handle.get(handle).is_none() => {
+            Err(Status::unavailable(format!("the agent of task {name:?} has not connected yet")))
+        }
+        _ => Ok(()),
     }
 }
 
