@@ -182,7 +182,7 @@ fn main() -> ExitCode {
         Ok(address) => address,
         Err(failure) => return failed(failure),
     };
-    if has_task && watchdog::start(&address) {
+    if has_task && watchdog::start(&address, watchdog::ATTEMPTS_WITH_LEASE) {
         return exit::OK.into();
     }
     let is_run = cli.command.has_exit_code_of_task();

@@ -46,7 +46,9 @@ pub(crate) fn run_command(arguments: &[OsString]) -> Option<u8> {
     if !headroom_slurm::has_command(name) {
         return None;
     }
-    if headroom_slurm::owns_job(name) && address().is_ok_and(|it| watchdog::start(&it)) {
+    if headroom_slurm::owns_job(name)
+        && address().is_ok_and(|it| watchdog::start(&it, watchdog::ATTEMPTS_WITHOUT_LEASE))
+    {
         return Some(0);
     }
     let watchdog = Watchdog { watch: watchdog::watch, dismiss: watchdog::dismiss };

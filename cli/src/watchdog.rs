@@ -18,9 +18,10 @@ use crate::job_client;
 
 /// The last word of a command that has seen to its job itself.
 const DONE: &str = "done";
-/// How often the guard tries to reach the allocator, and the pause between. Then the job's
-/// lease expires.
-const ATTEMPTS: u32 = 60;
+/// How often the guard tries to reach the allocator for a job whose lease then expires.
+pub(crate) const ATTEMPTS_WITH_LEASE: u32 = 60;
+/// The same for a job that would go on.
+pub(crate) const ATTEMPTS_WITHOUT_LEASE: u32 = 3_600;
 const PAUSE: Duration = Duration::from_secs(1);
 /// The descriptor of standard error.
 const STDERR: RawFd = 2;
@@ -31,7 +32,7 @@ static PIPE: OnceLock<File> = OnceLock::new();
 /// Starts the guard. Returns whether this process is the guard, which has done its work then. There must
 /// be no other thread yet. Without a guard, only a command that is killed behaves differently, so a failure
 /// is no error.
-pub(crate) fn start(address: &Allocators) -> bool {
+pub(crate) fn start(address: &Allocators, attempts: u32) -> bool {
     if !fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1) {
         return false;
     }
@@ -49,7 +50,7 @@ pub(crate) fn start(address: &Allocators) -> bool {
                 reported.lines().last().and_then(|it| it.split_once(' '))
                 && let (Ok(number), Ok(submitted_ms)) = (number.parse(), submitted_ms.parse())
             {
-                cancel(address, number, submitted_ms);
+                cancel(address, attempts, number, submitted_ms);
             }
             return true;
         }
@@ -93,11 +94,11 @@ fn detach(pipe: RawFd) {
     }
 }
 
-fn cancel(address: &Allocators, number: u64, submitted_ms: u64) {
+fn cancel(address: &Allocators, attempts: u32, number: u64, submitted_ms: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let Ok(runtime) = runtime else { return };
     runtime.block_on(async {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..attempts {
             if let Ok(client) = Client::connect(address).await {
                 let request = CancelJobRequest {
                     job: Some(job_client::exactly(number, submitted_ms)),

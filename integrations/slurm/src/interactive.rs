@@ -19,7 +19,7 @@ use crate::{
     syntax::{job_id::JobId, options::Options, time},
 };
 use headroom_client::exit_code;
-use headroom_proto::v1::{JobRecord, TaskState, WaitJobRequest, exec_input::Input};
+use headroom_proto::v1::{JobRecord, Reason, TaskState, WaitJobRequest, exec_input::Input};
 use nix::{
     sys::signal::Signal,
     unistd::{Uid, User},
@@ -115,10 +115,7 @@ pub(crate) async fn attend(
 ) -> Result<u8, Error> {
     let task = task_id(job, None, 0);
     let session = Session::new(cluster, &job.framework_id, &task, name);
-    let done = match signals.interrupt(session.start()).await {
-        Ok(started) => session.run(&started, argv, has_terminal, signals).await,
-        Err(error) => Err(error),
-    };
+    let done = session.run(argv, has_terminal, signals).await;
     if let Err(Error::Exit(_) | Error::Io { .. }) = done {
         return done;
     }
@@ -146,7 +143,8 @@ async fn finish(
     let Some(row) = final_row(cluster, found.job).await? else {
         return Err(Error::Exit(done?));
     };
-    if !is_told {
+    let was_preempted = row.attempt.as_ref().is_some_and(|it| it.reason() == Reason::Preempted);
+    if !is_told || was_preempted || !matches!(row.state, State::Completed | State::Failed) {
         note(&format!("{name}: {}", explain_end(&row)));
     }
     Ok(done.unwrap_or(KILLED))
@@ -189,13 +187,11 @@ pub(crate) async fn enter_running(
     // As arguments, the variables would be in the node's list of processes.
     let file = format!("caller-{}-{}", time::now_ms(), process::id());
     let content = serde_json::to_vec(caller).unwrap_or_default();
-    write_file(cluster, job, &task, &file, content).await?;
-    let argv = [vec![enter::CALLER_FLAG.to_owned(), file], text_of(argv)?].concat();
+    let argv = [vec![enter::CALLER_FLAG.to_owned(), file.clone()], text_of(argv)?].concat();
     let session = Session::new(cluster, &job.framework_id, &task, "srun");
-    let name = session.start().await?;
-    let _watchdog = session.hang_up_at_exit(&name)?;
-    let mut signals = Signals::listen()?;
-    match session.run(&name, argv, has_terminal, &mut signals).await {
+    session.persist(async || write_file(cluster, job, &task, &file, content.clone()).await).await?;
+    let _watchdog = session.hang_up_at_exit()?;
+    match session.run(argv, has_terminal, &mut Signals::listen()?).await {
         done @ (Ok(_) | Err(Error::Exit(_) | Error::Io { .. })) => done,
         Err(error) => {
             error.report("srun");

@@ -12,7 +12,7 @@
 //! | `sbatch`, while nodes look for its marker | an empty hidden file stays in each probed directory |
 //! | a node that is away at the submission | the job never runs there |
 //! | the runner | the supervisor kills the script, and the job has failed |
-//! | `salloc`, or `srun` outside of a job, by SIGKILL | the watchdog of `headroom` cancels the job |
+//! | `salloc`, or `srun` outside of a job, by SIGKILL | the watchdog of `headroom` cancels the job, if the allocator answers within an hour |
 //! | the machine of that `srun` | the job goes on, and `scancel` cancels it |
 #![forbid(unsafe_code)]
 
@@ -121,7 +121,7 @@ async fn dispatch(
         "srun" => srun::run(arguments, cluster, watchdog).await,
         node::RUN | node::RUN_ON_SEVERAL | node::RUN_WITH_LAYOUT => node::runner::run().await,
         node::ENTER => node::enter::run(arguments).await,
-        node::START_SESSION => node::session::start().await,
+        node::START_SESSION => node::session::start(arguments).await,
         node::HOLD_SESSION => node::session::hold(arguments).await,
         node::LEAD_SESSION => node::session::lead(arguments).await,
         node::ATTACH_SESSION => node::session::attach(arguments).await,

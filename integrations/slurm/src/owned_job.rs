@@ -4,16 +4,20 @@ use crate::{
     Watchdog,
     cluster::{Cluster, selector},
     error::Error,
-    job::{Filter, Job, Row},
+    job::{Filter, Job, Row, State},
 };
 use headroom_client::exit_code;
 use headroom_proto::v1::{CancelJobRequest, JobRecord, Reason};
 use nix::sys::signal::Signal;
 use std::time::Duration;
-use tokio::signal::unix::{self, SignalKind};
+use tokio::{
+    signal::unix::{self, SignalKind},
+    time::timeout,
+};
 
 /// A job that starts sooner is not reported as queued.
 pub(crate) const QUIET_WAIT: Duration = Duration::from_secs(2);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Those that stop a command.
 pub(crate) struct Signals {
@@ -87,7 +91,7 @@ impl<'a> OwnedJob<'a> {
 
     /// Cancels the job if the command has failed, and leaves that to the watchdog if the allocator is unreachable.
     pub(crate) async fn release(self, done: Result<u8, Error>) -> Result<u8, Error> {
-        if done.is_ok() || self.cancel().await.is_ok() {
+        if done.is_ok() || matches!(timeout(CANCEL_TIMEOUT, self.cancel()).await, Ok(Ok(()))) {
             (self.watchdog.dismiss)();
         }
         done
@@ -112,8 +116,8 @@ pub(crate) async fn final_row(
 pub(crate) fn explain_end(row: &Row) -> String {
     let message = match &row.attempt {
         Some(attempt) if attempt.reason() == Reason::Preempted => "it was preempted",
-        Some(attempt) => &attempt.message,
-        None => "",
+        Some(attempt) if row.state != State::Timeout => &attempt.message,
+        _ => "",
     };
     let text = format!("job {} is {}; {message}", row.job.record.number, row.state.long());
     text.trim_end_matches([';', ' ']).to_owned()

@@ -4,7 +4,7 @@
 //! | what may fail | what follows |
 //! |---|---|
 //! | the allocator, the agent or the network | the command goes on until its output fills the window; this process connects again |
-//! | they, before the session's name is known | another session is started; the first never gets a command, and exits with the job |
+//! | they, while the session starts | the repeated call finds its holder, or starts one |
 //! | this process | its job is cancelled, or [a watchdog](Session::hang_up_at_exit) hangs up, which kills the command |
 //! | this process's machine | the command goes on, at most as long as the job |
 //! | the holder | the command loses its streams, and this process says so |
@@ -49,10 +49,11 @@ use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
 };
+use uuid::Uuid;
 
 /// Followed by the framework, the task and the name of a session.
 pub(crate) const WATCHDOG: &str = "watch-session";
-const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(600);
+const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// For a command that has got SIGTERM. Slurm's `KillWait` has this default.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(500);
@@ -65,19 +66,30 @@ pub(crate) struct Session<'a> {
     cluster: &'a Cluster,
     framework: &'a str,
     task: &'a str,
+    name: String,
     /// This process's, for its notes.
     command: &'a str,
+    link: ClientLink,
     is_waiting: Cell<bool>,
 }
 
 impl<'a> Session<'a> {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         cluster: &'a Cluster,
         framework: &'a str,
         task: &'a str,
         command: &'a str,
     ) -> Self {
-        Self { cluster, framework, task, command, is_waiting: Cell::new(false) }
+        let name = format!("session-{}", Uuid::new_v4().simple());
+        Self {
+            cluster,
+            framework,
+            task,
+            name,
+            command,
+            link: Link::new(),
+            is_waiting: Cell::new(false),
+        }
     }
 
     /// Repeats a call to the task for as long as the allocator or its agent is away.
@@ -104,19 +116,10 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Returns its name.
-    pub(crate) async fn start(&self) -> Result<String, Error> {
-        let start = async || {
-            let command = node::command(node::START_SESSION, []);
-            self.cluster.exec(self.framework, self.task, command, mpsc::channel(1).1).await
-        };
-        Ok(String::from_utf8_lossy(&self.persist(start).await?).into_owned())
-    }
-
     /// Starts a process that hangs up when the result is closed, which also SIGKILL does.
-    pub(crate) fn hang_up_at_exit(&self, name: &str) -> Result<Option<ChildStdin>, Error> {
+    pub(crate) fn hang_up_at_exit(&self) -> Result<Option<ChildStdin>, Error> {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("headroom").args(["slurm", WATCHDOG, self.framework, self.task, name]);
+        command.arg0("headroom").args(["slurm", WATCHDOG, self.framework, self.task, &self.name]);
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
         Ok(child.map_err(Error::io("cannot start a watchdog"))?.stdin)
@@ -125,41 +128,47 @@ impl<'a> Session<'a> {
     /// `argv` is for [`node::ENTER`]. Returns the exit code, or [`Error::Exit`] after a signal.
     pub(crate) async fn run(
         &self,
-        name: &str,
         argv: Vec<String>,
         has_terminal: bool,
         signals: &mut Signals,
     ) -> Result<u8, Error> {
-        let link = ClientLink::new();
-        let term = env::var("TERM").unwrap_or_default();
-        let command = ExecCommand { argv, terminal: has_terminal.then(terminal::size), term };
-        let start = ExecStart { action: Some(Action::Command(command)), ..ExecStart::default() };
-        send(&link, Input::Start(start)).await;
-        let mut running = pin!(async {
-            let connect = async || self.connect(name, &link, has_terminal).await;
-            tokio::select! {
-                code = write_outputs(&link) => code,
-                Err(error) = self.persist(connect) => Err(error),
-                never = send_input(&link, has_terminal) => match never {},
-                Err(error) = send_sizes(&link), if has_terminal => Err(error),
-            }
-        });
+        let mut running = pin!(self.run_to_end(argv, has_terminal));
         let done = signals.interrupt(&mut running).await;
         // A shell ignores SIGTERM.
         if matches!(done, Err(Error::Exit(_))) && !has_terminal && !self.is_waiting.get() {
-            link.terminate();
+            self.link.terminate();
             let _ = timeout(GRACE_PERIOD, signals.interrupt(running)).await;
         }
         done
     }
 
-    /// Returns when the connection has closed. Ctrl-C then acts on this process again.
-    async fn connect(
+    /// The same for a caller that handles signals itself.
+    pub(crate) async fn run_to_end(
         &self,
-        name: &str,
-        link: &ClientLink,
+        argv: Vec<String>,
         has_terminal: bool,
-    ) -> Result<Infallible, Error> {
+    ) -> Result<u8, Error> {
+        let start_holder = async || {
+            let command = node::command(node::START_SESSION, [self.name.clone()]);
+            self.cluster.exec(self.framework, self.task, command, mpsc::channel(1).1).await
+        };
+        self.persist(start_holder).await?;
+        let link = &self.link;
+        let term = env::var("TERM").unwrap_or_default();
+        let command = ExecCommand { argv, terminal: has_terminal.then(terminal::size), term };
+        let start = ExecStart { action: Some(Action::Command(command)), ..ExecStart::default() };
+        send(link, Input::Start(start)).await;
+        tokio::select! {
+            code = write_outputs(link) => code,
+            Err(error) = self.persist(async || self.connect(has_terminal).await) => Err(error),
+            never = send_input(link, has_terminal) => match never {},
+            Err(error) = send_sizes(link), if has_terminal => Err(error),
+        }
+    }
+
+    /// Returns when the connection has closed. Ctrl-C then acts on this process again.
+    async fn connect(&self, has_terminal: bool) -> Result<Infallible, Error> {
+        let link = &self.link;
         let (frames, input) = mpsc::channel(1);
         let write = async {
             let mut sent = Sent::default();
@@ -181,7 +190,7 @@ impl<'a> Session<'a> {
             Ok(link.accept(&mut unread)?)
         };
         let closed = tokio::select! {
-            closed = self.attach(name, input, read) => closed,
+            closed = self.attach(input, read) => closed,
             never = write => never,
         };
         drop(raw_mode);
@@ -193,18 +202,17 @@ impl<'a> Session<'a> {
 
     async fn attach(
         &self,
-        name: &str,
         input: mpsc::Receiver<Input>,
         read: impl FnMut(Vec<u8>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let command = node::command(node::ATTACH_SESSION, [name.to_owned()]);
+        let command = node::command(node::ATTACH_SESSION, [self.name.clone()]);
         self.cluster.exec_streaming(self.framework, self.task, command, input, read).await
     }
 
-    async fn hang_up(&self, name: &str) -> Result<(), Error> {
+    async fn hang_up(&self) -> Result<(), Error> {
         let (frames, input) = mpsc::channel(1);
         let _ = frames.try_send(Input::Data(hang_up_frame()));
-        self.attach(name, input, |_| Ok(())).await
+        self.attach(input, |_| Ok(())).await
     }
 }
 
@@ -221,9 +229,9 @@ pub(crate) async fn hang_up_after_parent(
     let _ = setsid();
     let _ignored = signal(SignalKind::terminate());
     let _ = tokio::io::stdin().read_u8().await;
-    let session = Session::new(cluster, framework, task, WATCHDOG);
-    let done =
-        timeout(WATCHDOG_TIMEOUT, session.persist(async || session.hang_up(name).await)).await;
+    let session =
+        Session { name: name.to_owned(), ..Session::new(cluster, framework, task, WATCHDOG) };
+    let done = timeout(WATCHDOG_TIMEOUT, session.persist(async || session.hang_up().await)).await;
     done.unwrap_or(Err(Error::ConnectionBroke)).map(|()| 0)
 }
 

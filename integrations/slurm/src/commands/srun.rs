@@ -11,6 +11,7 @@ use crate::{
     node::{self, enter::Caller, job_dir::JobDir, step},
     owned_job::{OwnedJob, QUIET_WAIT, explain_end, final_row, queued_note},
     request::{APPLIED, IGNORED, REFUSED, Request, refuse_any},
+    session::Session,
     spec::{Bytes, JobSpec},
     submission,
     syntax::{
@@ -21,7 +22,6 @@ use crate::{
 use headroom_client::exit_code;
 use headroom_proto::v1::{
     JobRecord, ReadJobLogRequest, TaskAttempt, TaskState, WaitJobRequest, WhyRequest,
-    exec_input::Input,
 };
 use nix::sys::{
     signal::Signal,
@@ -31,15 +31,12 @@ use std::{
     convert::Infallible,
     env,
     ffi::OsString,
-    io::{self, IsTerminal as _, Read as _, Write},
+    io::{self, IsTerminal as _, Write},
     os::unix::process::CommandExt as _,
     path::Path,
     time::Duration,
 };
-use tokio::{
-    sync::mpsc,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 const USAGE: &str = "srun [OPTIONS] PROGRAM [ARGUMENTS]";
 const OWN: Table = "
@@ -49,7 +46,6 @@ const OWN_REFUSED: Table =
     "multi-prog prolog= epilog= task-prolog= task-epilog= bcast? x11? immediate,I? het-group=";
 const POLL_MS: u64 = 100;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) async fn run(
     arguments: &[OsString],
@@ -334,18 +330,9 @@ async fn copy(
 }
 
 async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
-    let (sender, input) = mpsc::channel(1);
-    std::thread::spawn(move || {
-        let mut chunk = vec![0; CHUNK_BYTES];
-        while let Ok(length @ 1..) = io::stdin().read(&mut chunk)
-            && sender.blocking_send(Input::Data(chunk[..length].to_vec())).is_ok()
-        {}
-        let _ = sender.blocking_send(Input::Closed(true));
-    });
-    if let Err(error) = cluster
-        .exec(&job.framework_id, &task_id(job, None, 0), node::command(node::STDIN, []), input)
-        .await
-    {
+    let task = task_id(job, None, 0);
+    let session = Session::new(cluster, &job.framework_id, &task, "srun");
+    if let Err(error) = session.run_to_end(node::command(node::STDIN, []), false).await {
         // Usually the job has just finished, and this command leaves before the pause is over.
         sleep(QUIET_WAIT).await;
         note(&format!("srun: error: cannot send the standard input: {error}"));

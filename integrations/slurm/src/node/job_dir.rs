@@ -336,7 +336,8 @@ pub(crate) fn signal(arguments: &[OsString]) -> Result<u8, Error> {
 
 /// Copies this process's input to the job.
 pub(crate) fn feed_stdin() -> Result<u8, Error> {
-    let pipe = OpenOptions::new().write(true).open(JobDir::in_sandbox()?.stdin_pipe());
+    let dir = JobDir::of_this_job().map_or_else(JobDir::in_sandbox, Ok)?;
+    let pipe = OpenOptions::new().write(true).open(dir.stdin_pipe());
     pipe.and_then(|mut pipe| io::copy(&mut io::stdin(), &mut pipe))
         .map(|_| 0)
         .map_err(Error::io("cannot copy"))

@@ -3,7 +3,7 @@
 
 use super::{enter, job_dir::JobDir};
 use crate::{
-    error::{Error, print},
+    error::Error,
     session_link::{Link, LinkError, Sent},
 };
 use headroom_proto::v1::{
@@ -34,7 +34,6 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::sleep,
 };
-use uuid::Uuid;
 
 const RUNNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -72,22 +71,21 @@ fn ignore_sigterm() -> Result<Signal, Error> {
     signal(SignalKind::terminate()).map_err(Error::io("cannot handle signals"))
 }
 
-/// Starts the holder of a new session, and prints the session's name.
-pub(crate) async fn start() -> Result<u8, Error> {
-    let name = format!("session-{}", Uuid::new_v4().simple());
+/// Starts the holder of a session, unless an earlier call has.
+pub(crate) async fn start(arguments: &[OsString]) -> Result<u8, Error> {
+    let name = name_in(arguments)?;
     let sockets = Sockets::open(&JobDir::in_sandbox()?)?;
-    let spawned =
-        std::os::unix::net::UnixListener::bind(sockets.path(name.as_ref())).and_then(|listener| {
-            let mut holder = own_command(super::HOLD_SESSION);
-            holder
-                .arg(&name)
-                .stdin(OwnedFd::from(listener))
-                .stdout(Stdio::null())
-                .stderr(Stdio::null());
-            holder.process_group(0).spawn()
-        });
-    spawned.map_err(Error::io("cannot start a session"))?;
-    print(&name).map(|()| 0)
+    let path = sockets.path(name);
+    if UnixStream::connect(&path).await.is_ok() {
+        return Ok(0);
+    }
+    let _ = fs::remove_file(&path);
+    let spawned = std::os::unix::net::UnixListener::bind(path).and_then(|listener| {
+        let mut holder = own_command(super::HOLD_SESSION);
+        holder.arg(name).stdin(OwnedFd::from(listener)).stdout(Stdio::null()).stderr(Stdio::null());
+        holder.process_group(0).spawn()
+    });
+    spawned.map(|_| 0).map_err(Error::io("cannot start a session"))
 }
 
 /// Runs the command that its client sends first. Exits when the client hangs up, or with the job.

@@ -1,6 +1,11 @@
 //! Servers and shells in jobs.
 
 use headroom_tests::{LONG, ReferenceCluster};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use std::{thread, time::Duration};
 
 use super::with_one_node;
 
@@ -170,20 +175,32 @@ fn commands_run_once_and_lose_no_byte_in_restarts() {
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.login.shell("ann");
     ann.out("salloc --no-shell; head -c 30000000 /dev/urandom > sent");
-    let commands = [("step", "srun --jobid 1"), ("own", "salloc")].map(|(name, command)| {
+    let commands = [("step", "srun --jobid 1"), ("own", "salloc"), ("plain", "srun")].map(|(name, command)| {
+        // The output of a job is a log, which keeps only its end.
+        let file = format!("> {name}.received");
+        let copy = if name == "plain" { format!("cat {file}") } else { "cat".to_owned() };
+        let redirection = if name == "plain" { "" } else { &file };
         let line = format!(
             "(for part in $(seq 0 28); do dd if=sent bs=1M skip=$part count=1 status=none
                 [ -e restarted ] || sleep 1; done
             until [ -e restarted ]; do sleep 0.1; done) |
-            {command} sh -c 'echo started >> {name}.starts; cat; exit 3' > {name}.received || exit $?"
+            {command} sh -c 'echo started >> {name}.starts; {copy}; exit 3' {redirection} || exit $?"
         );
         let running = ann.spawn(&line);
         ann.until(&format!("test -s {name}.received"));
         (name, running)
     });
     cluster.join(0, "");
+    // The next allocator answers before the agent has connected to it.
+    let agent = Pid::from_raw(cluster.daemon_pids()[0]);
+    kill(agent, Signal::SIGSTOP).unwrap();
     cluster.start_allocator();
     let ann = cluster.login.shell("ann");
+    let mut late = ann.spawn("srun --jobid 1 --overlap echo late 2>&1");
+    late.wait_for_output("has not connected yet", LONG);
+    thread::sleep(Duration::from_secs(3));
+    kill(agent, Signal::SIGCONT).unwrap();
+    assert!(late.done_within(LONG).out.contains("late"));
     ann.out("touch restarted");
     for (name, running) in commands {
         let done = running.done_within(LONG);
