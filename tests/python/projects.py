@@ -98,16 +98,16 @@ with joblib.parallel_config("headroom"):
         print(results(buffer, [1, 1, 1, 2, 3, 1], slice(-1, None, -10)), results(buffer, [1, 1, 1, 2]))
 """
         done = run(self.project({"requirements.txt": "numpy\njoblib"}), code)
-        self.expect(done, "\n".join("True 0 " * 3 + last for last in ("True 0", "True 0", "False 1", "False 1")))
+        self.expect(done, "\n".join("True 0 " * 3 + last for last in ("True 0", "True 0", "False 1", "True 0")))
 
     def test_joblib_s_generators_can_be_chained_abandoned_and_exit(self) -> None:
         code = """
-import joblib, sys, time, warnings, headroom_cluster.joblib
+import joblib, time, warnings, headroom_cluster.joblib
 from joblib import Parallel, delayed
 warnings.simplefilter("ignore", UserWarning)
-def exit_late():
-    yield from (delayed(abs)(number) for number in range(20))
-    sys.exit(7)
+def fail_late(error):
+    yield from (delayed(abs)(number) for number in range(30))
+    raise error
 with joblib.parallel_config("headroom"):
     first = Parallel(2, return_as="generator")(delayed(abs)(number) for number in range(20))
     print(sum(Parallel(2)(delayed(abs)(number) for number in first)))
@@ -118,12 +118,13 @@ with joblib.parallel_config("headroom"):
         time.sleep(0.2)
         abandoned.close()
         print(*reused(delayed(abs)(number) for number in range(2)))
-    try:
-        Parallel(2)(exit_late())
-    except SystemExit as error:
-        print(error.code)
+    for kind in (SystemExit, KeyboardInterrupt):
+        try:
+            Parallel(2)(fail_late(kind(7)))
+        except kind as error:
+            print(error)
 """
-        self.expect(run(self.project({"requirements.txt": "joblib"}), code), "190\n0 1\n0 1\n0 1\n7")
+        self.expect(run(self.project({"requirements.txt": "joblib"}), code), "190\n0 1\n0 1\n0 1\n7\n7")
 
     def test_a_class_that_comes_back_keeps_its_globals(self) -> None:
         code = """

@@ -1,13 +1,13 @@
 """Remembers large values by their identity, so that one that many calls share is pickled and hashed once.
 
-To notice every change, it would have to be read for each call. So it is read for its second call and at the end, and
-between them whenever a sample of it has changed. Once it has changed, it is read for each call.
+Where values may change between calls, each is read again. That would take too long for a large array. It is read for
+its second call and at the end, and between them if a sample of it has changed; from then on for each call.
 """
 
 import math
 import warnings
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeVar
 
@@ -77,21 +77,12 @@ class StoredValues:
 
 def _sample(value: object) -> object:
     """None: the whole value is to be read."""
-    if type(value) is memoryview:
-        if value.nbytes <= MAX_CHEAP_BUFFER_BYTES:
-            return None
-        words = value[: value.nbytes - value.nbytes % WORD_BYTES].cast("Q")
-        return words[:: _stride(len(words))].tobytes()
-    if type(value) is list:
-        items = value[:: _stride(len(value))]
-        # Having the items keeps others from getting their IDs.
-        return len(value), [*map(id, items)], _Kept(items)
-    return ()
-
-
-@dataclass
-class _Kept:
-    items: list[object] = field(compare=False)
+    if type(value) in (str, bytes):
+        return ()
+    if type(value) is not memoryview or value.nbytes <= MAX_CHEAP_BUFFER_BYTES:
+        return None
+    words = value[: value.nbytes - value.nbytes % WORD_BYTES].cast("Q")
+    return words[:: _stride(len(words))].tobytes()
 
 
 @lru_cache
@@ -106,7 +97,7 @@ def _stride(length: int) -> int:
 def _check(entry: _Entry) -> None:
     if entry.is_unchecked and entry.store() != entry.stored:
         warnings.warn(
-            "a large argument has changed after several calls had shared it, and later calls may have got its earlier "
+            "a large array has changed after several calls had shared it, and later calls may have got its earlier "
             "value; give a call a copy of what you change",
             RuntimeWarning,
             stacklevel=1,

@@ -10,7 +10,6 @@ import copy
 import functools
 import math
 import queue
-import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -33,6 +32,10 @@ def _default_executor() -> Executor:
     return Executor()
 
 
+def _fail(error: BaseException) -> None:
+    raise error
+
+
 class _PackedItems:
     """joblib takes several items before it submits the first, and a generator may refill an argument meanwhile."""
 
@@ -46,9 +49,11 @@ class _PackedItems:
     def __next__(self) -> Item:
         try:
             item = next(self._items)
-        except SystemExit as error:
-            # It would end only this thread. As the outcome of a call, it reaches the caller.
-            return sys.exit, (error.code,), {}
+        except Exception:
+            raise
+        except BaseException as error:
+            # joblib lets it end this thread. As the outcome of a batch, it reaches the caller.
+            return _fail, (error,), {}
         try:
             return self._pack(item)
         except Exception:
@@ -133,6 +138,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         function, args, kwargs = item
         if function is apply_to_copies:
             return item
+        if function is _fail:
+            _fail(*args)
         with self._lock:
             packer = self._current_packer()
             packer.known.next_call()
@@ -148,7 +155,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
                 call = self._executor._single_call(self._current_packer(), (batch,))
                 self._held.append(call)
                 future = call.future
-        except Exception as error:
+        except BaseException as error:
             # joblib also calls this from a callback, where an exception would leave it waiting for ever.
             future.set_exception(error)
         if callback:
