@@ -21,6 +21,7 @@ fn tasks_see_only_system_directories_and_what_is_listed() {
     ann.out("headroom run -n few --array 1-30%1 bash -c 'cat <(id -un) > /dev/stdout'; headroom wait few");
     ann.out("headroom run -d -n shell sleep 600; headroom exec -t shell tty | grep /dev/pts/0");
     cluster.login.shell("ann").out("sbatch --wait -o out --wrap 'srun id -un'; grep -x ann out");
+    cluster.login.shell("ann").out("script -qec 'salloc tty' /dev/null | grep /dev/pts/");
     cluster.login.shell("bob").fails("srun true", "hides it");
     cluster
         .operator()

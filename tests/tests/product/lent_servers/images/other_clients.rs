@@ -16,6 +16,9 @@ fn a_slurm_job_runs_in_an_image_on_all_its_nodes() {
         ann.out("echo shared > file; srun --container-image docker.io#libc cat /marker file"),
         "in the image\nshared"
     );
+    assert_eq!(ann.out("echo typed | srun --container-image libc cat"), "typed");
+    let line = "script -qec 'srun --pty --container-image libc sh -c \"test -t 0 && cat /marker\"' /dev/null";
+    assert!(ann.out(line).contains("in the image"));
     let line = "mkdir project; cd project
         sbatch -QW -N2 -o out --container-image libc --wrap 'srun -l cat /marker; cat ~/file' || true; sort out";
     assert_eq!(ann.out(line), "0: in the image\n1: in the image\nshared");
