@@ -147,7 +147,7 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
 }
 
 #[test]
-fn a_shell_outlasts_restarts_and_says_that_it_was_preempted() {
+fn a_shell_survives_restarts_and_says_that_it_was_preempted() {
     let Some(mut cluster) = with_one_node("", "") else { return };
     let line = "touch keys; tail -f keys | SHELL=/bin/bash script -qec salloc /dev/null";
     let mut salloc = cluster.login.shell("ann").spawn(line);
