@@ -37,7 +37,7 @@ enum What {
 pub(crate) struct Arguments {
     /// `allocate` measures only the core, at the sizes of Mesos' own benchmarks; `harm` measures
     /// what lent work does to servers; `jobs` measures large arrays beside HyperQueue; `python` measures
-    /// images beside Docker, and the Python client; `chart` draws the output of `harm --json` as SVG
+    /// images beside Docker, and the Python client; `chart` draws the README's chart from docs/performance.md
     #[arg(value_name = "WHAT")]
     what: Option<What>,
     /// Print one JSON object instead of a table

@@ -1,30 +1,18 @@
-//! `cargo xtask bench chart`: draws the README's chart from the reports of `bench harm --json` on standard input.
+//! `cargo xtask bench chart`: draws the README's chart from its table in docs/performance.md, so that both say the same.
 
-use anyhow::{Context as _, Result, ensure};
-use serde_json::{Deserializer, Value};
-use std::io;
+use anyhow::{Context as _, Result, bail, ensure};
+use std::fs;
 
-use super::{report::number, summary::Summary};
+use crate::workspace;
 
-/// The rows that are drawn, each with the resource that it is about.
-const ROWS: [(&str, &str); 4] =
-    [("cpu-local", "CPU"), ("disk", "disk"), ("disk-wake", "disk, waking"), ("link", "network")];
-/// What the jobs do, for readers who do not know their names.
-const JOBS: [(&str, &str); 8] = [
-    ("build", "a compiler"),
-    ("compute", "sha256sum"),
-    ("direct", "direct writes"),
-    ("reader", "random reads"),
-    ("unpacker", "unpacking files"),
-    ("writer", "large writes"),
-    ("download", "a download"),
-    ("upload", "an upload"),
-];
-const WIDTH_PX: usize = 880;
+const PAGE: &str = "docs/performance.md";
+const CHART: &str = "docs/images/lending.svg";
+const TABLE_HEADING: &str = "| server and job |";
+const WIDTH_PX: usize = 920;
 const TOP_PX: usize = 104;
 const ROW_PX: usize = 26;
 /// Where the logarithmic axis has 1, and the width of each power of ten.
-const ONE_PX: f64 = 390.0;
+const ONE_PX: f64 = 440.0;
 const DECADE_PX: f64 = 115.0;
 const OURS: &str = "#0969da";
 const RIVAL: &str = "#bc4c00";
@@ -34,82 +22,40 @@ struct Case {
     label: String,
     ratio: f64,
     rival_ratio: Option<f64>,
-    /// The lowest and the highest median of the reports.
-    job_percent: [f64; 2],
+    job_speed: String,
 }
 
 pub(crate) fn run() -> Result<()> {
-    let reports = Deserializer::from_reader(io::stdin().lock())
-        .into_iter()
-        .collect::<Result<Vec<Value>, _>>();
-    println!(
-        "{}",
-        draw(&cases(&reports.context("standard input is not the output of `bench harm --json`")?)?)
-    );
-    Ok(())
+    let cases = cases(&read(PAGE)?)?;
+    Ok(fs::write(workspace::root().join(CHART), draw(&cases))?)
 }
 
-fn is_same_case(one: &Value, other: &Value) -> bool {
-    ["row", "owner", "job"].iter().all(|key| one[key] == other[key])
+fn read(file: &str) -> Result<String> {
+    fs::read_to_string(workspace::root().join(file)).with_context(|| format!("cannot read {file}"))
 }
 
-fn cases(reports: &[Value]) -> Result<Vec<Case>> {
-    let lines = || reports.iter().filter_map(|report| report["lines"].as_array()).flatten();
-    // The rounds of this case, for each report.
-    let rounds = |case: &Value, prefix: &str| {
-        let mut rounds = Vec::new();
-        for line in lines()
-            .filter(|line| is_same_case(line, case) && line["contender"] == case["contender"])
-        {
-            let mut metrics = line["metrics"].as_array().into_iter().flatten();
-            let metric =
-                metrics.find(|it| it["name"].as_str().is_some_and(|name| name.starts_with(prefix)));
-            let metric = metric.filter(|it| it["median"].is_number());
-            let metric =
-                metric.with_context(|| format!("a measurement has failed: {}", line["failure"]))?;
-            // Reports of earlier releases have only the median.
-            let values = metric["values"]
-                .as_array()
-                .cloned()
-                .unwrap_or_else(|| vec![metric["median"].clone()]);
-            rounds.push(Vec::from_iter(values.iter().filter_map(Value::as_f64)));
-        }
-        anyhow::Ok(rounds)
-    };
-    let ratio = |case| rounds(case, "p99_ratio").map(|all| Summary::of(all.concat()).median);
-    let mut cases: Vec<Case> = Vec::new();
-    for (row, resource) in ROWS {
-        for line in lines().filter(|line| line["row"] == row && line["contender"] == "balanced") {
-            // No priority applies to a link.
-            let rival = if row == "link" { "cpu-only" } else { "chrt" };
-            let rival = lines()
-                .filter(|other| is_same_case(other, line))
-                .find(|other| other["contender"] == rival);
-            let [owner, job] = ["owner", "job"].map(|key| line[key].as_str().unwrap_or_default());
-            let job = JOBS.iter().find(|it| it.0 == job).map_or(job, |it| it.1);
-            let label = format!("{resource}: {owner} beside {job}");
-            if cases.iter().any(|case| case.label == label) {
-                continue;
-            }
-            cases.push(Case {
-                label,
-                ratio: ratio(line)?,
-                rival_ratio: rival.map(ratio).transpose()?,
-                job_percent: range_of_medians(rounds(line, "job")?),
-            });
-        }
-    }
-    ensure!(
-        !cases.is_empty(),
-        "the input has none of the rows {}",
-        ROWS.map(|row| row.0).join(", ")
-    );
+fn cases(page: &str) -> Result<Vec<Case>> {
+    let table = page.lines().skip_while(|line| !line.starts_with(TABLE_HEADING));
+    let rows = table.skip(2).take_while(|line| line.starts_with('|'));
+    let cases = rows.map(|row| case(row).with_context(|| format!("cannot draw the row {row}")));
+    let cases = cases.collect::<Result<Vec<_>>>()?;
+    ensure!(!cases.is_empty(), "{PAGE} has no table that begins with `{TABLE_HEADING}`");
     Ok(cases)
 }
 
-fn range_of_medians(runs: Vec<Vec<f64>>) -> [f64; 2] {
-    let medians = runs.into_iter().map(|rounds| Summary::of(rounds).median);
-    medians.fold([f64::INFINITY, 0.0], |[low, high], median| [low.min(median), high.max(median)])
+fn case(row: &str) -> Result<Case> {
+    let cells = Vec::from_iter(row.split('|').map(str::trim));
+    let ["", name, ratio, _range, job_speed, rival_ratio, ""] = cells[..] else {
+        bail!("it does not have five cells");
+    };
+    // The job's name in the benchmark follows in parentheses.
+    let label = name.split_once(" (").map_or(name, |(label, _)| label);
+    Ok(Case {
+        label: label.to_owned(),
+        ratio: ratio.parse()?,
+        rival_ratio: if rival_ratio.is_empty() { None } else { Some(rival_ratio.parse()?) },
+        job_speed: job_speed.to_owned(),
+    })
 }
 
 fn text((x, y): (f64, usize), anchor: &str, color: &str, words: &str) -> String {
@@ -155,38 +101,40 @@ fn draw(cases: &[Case]) -> String {
             let (gap, anchor) =
                 if ratio <= rival.min(case.ratio) { (-9.0, "end") } else { (9.0, "start") };
             parts.push(format!("<circle cx='{:.0}' cy='{y}' r='5' fill='{color}'/>", x_of(ratio)));
-            parts.push(text((x_of(ratio) + gap, y), anchor, color, &number(ratio)));
+            parts.push(text((x_of(ratio) + gap, y), anchor, color, &ratio.to_string()));
         }
-        let mut range = Vec::from(case.job_percent.map(|percent| format!("{percent:.0}")));
-        range.dedup();
-        parts.push(text((right, y), "end", OURS, &format!("{} %", range.join(" to "))));
+        parts.push(text((right, y), "end", OURS, &case.job_speed));
     }
-    parts.join("\n") + "\n</svg>"
+    parts.join("\n") + "\n</svg>\n"
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
-    fn a_case_is_drawn_beside_its_own_rival_and_a_failed_one_is_not_hidden() {
-        let line = |job, contender, ratio: Option<f64>| {
-            let metrics = json!([{ "name": "p99_ratio", "median": ratio }, { "name": "job_percent", "median": 7.0 }]);
-            json!({ "lines": [{ "row": "disk", "owner": "db", "job": job, "contender": contender, "metrics": metrics }] })
-        };
-        let reports = [
-            line("a", "chrt", Some(10.0)),
-            line("b", "balanced", Some(1.0)),
-            line("b", "chrt", Some(100.0)),
-        ];
-        assert!(draw(&cases(&reports).unwrap()).contains("d='M390 104H620'"));
-        let mut repetition = reports[1].clone();
-        repetition["lines"][0]["metrics"][0]["values"] = json!([2.0, 3.0]);
-        repetition["lines"][0]["metrics"][1]["values"] = json!([3.0, 3.0]);
-        let pooled = cases(&[reports[1].clone(), repetition]).unwrap();
-        assert_eq!((pooled.len(), pooled[0].ratio), (1, 2.0));
-        assert!(draw(&pooled).contains(">3 to 7 %<"));
-        assert!(cases(&[line("b", "balanced", None)]).is_err() && cases(&[]).is_err());
+    fn the_readme_shows_the_whole_table_and_names_its_worst_median() {
+        let cases = cases(&read(PAGE).unwrap()).unwrap();
+        assert!(read(CHART).unwrap() == draw(&cases), "run `cargo xtask bench chart`");
+        let worst = cases.iter().map(|case| case.ratio).fold(0.0, f64::max);
+        let words = format!("up to {worst} times");
+        let readme = read("README.md").unwrap();
+        let (captions, prose): (Vec<_>, Vec<_>) =
+            readme.lines().partition(|line| line.contains(CHART));
+        for text in [captions.join(" "), prose.join(" ")] {
+            assert!(text.contains(&words), "the README's text and caption must say `{words}`");
+        }
+    }
+
+    #[test]
+    fn a_case_is_drawn_beside_its_rival_and_an_unreadable_one_is_not_left_out() {
+        let page = |row| format!("{TABLE_HEADING}\n|---|\n| a (`b`) | 1 | | 7 % | 100 |\n{row}\n");
+        let chart = draw(&cases(&page("")).unwrap());
+        for part in ["d='M440 104H670'", ">a<", ">7 %<"] {
+            assert!(chart.contains(part), "{part}: {chart}");
+        }
+        assert!(cases(&page("| c | about 53 | | | |")).is_err());
+        assert!(cases(&page("| c | 53 |")).is_err());
+        assert!(cases("").is_err());
     }
 }

@@ -110,7 +110,7 @@ impl Report {
 }
 
 /// Three significant digits, and counts as they are.
-pub(super) fn number(value: f64) -> String {
+fn number(value: f64) -> String {
     if value.fract() == 0.0 {
         return value.to_string();
     }
