@@ -25,7 +25,7 @@ image() {
     local IFS=, layers digests config manifest architecture
     layers="${*:2}"
     digests=$(grep -o '"sha256:[0-9a-f]*"' <<< "$layers" | paste -sd,)
-    architecture=$(dpkg --print-architecture)
+    architecture=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
     config=$(blob config.v1+json <<< "{\"os\":\"linux\",\"architecture\":\"$architecture\",
         \"config\":{\"Env\":[\"PATH=/bin:/usr/bin:/opt/java/bin\",\"SPARK_HOME=/opt/spark\"],\"Entrypoint\":[\"false\"]},
         \"rootfs\":{\"type\":\"layers\",\"diff_ids\":[$digests]}}")

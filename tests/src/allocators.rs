@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use headroom_test_support::needs;
 use nix::sys::signal::Signal;
 
 use crate::{
@@ -62,6 +63,7 @@ impl Allocators {
     /// As [`Self::start`], with each allocator on a separate host, whose links can be cut.
     #[must_use]
     pub fn start_on_hosts() -> Option<Self> {
+        needs!(Iproute2);
         ZooKeeper::is_installed()
             .then(|| Network::new(3))
             .and_then(|network| Self::start_with(Workspace::new(), Vec::new(), Some(network)))

@@ -1,7 +1,7 @@
 //! A Docker daemon for one test, with one small image. Dropping it removes everything.
 
 use headroom_harness::namespaces::leave_host_network;
-use headroom_test_support::skip;
+use headroom_test_support::needs;
 use std::{
     fs,
     os::unix::fs::symlink,
@@ -18,7 +18,7 @@ use crate::{Settings, Workspace, daemon::Daemon, wait::wait_until};
 
 /// The daemon's only image: busybox and the file `/marker`.
 pub const IMAGE: &str = "headroom-test/busybox:1";
-const BUSYBOX: [&str; 2] = ["/usr/bin/busybox", "/bin/busybox"];
+const BUSYBOX: &str = "/bin/busybox";
 const APPLETS: [&str; 12] =
     ["sh", "echo", "cat", "sleep", "tail", "id", "env", "touch", "hostname", "head", "wc", "ls"];
 
@@ -49,18 +49,13 @@ impl Docker {
     }
 
     fn start_at(flags: &[&'static str], network_flag: String) -> Option<Self> {
-        let busybox = BUSYBOX.iter().find(|path| Path::new(path).is_file());
-        let (Some(busybox), true) = (busybox, is_installed("dockerd") && is_installed("docker"))
-        else {
-            skip!("Debian's packages docker.io and busybox-static are not installed");
-            return None;
-        };
+        needs!(Busybox, Docker);
         // dockerd deletes or changes the `docker0` that it finds, and turns on forwarding.
         leave_host_network();
         let mut docker =
             Self { daemon: None, flags: flags.to_vec(), network_flag, workspace: Workspace::new() };
         docker.start_again();
-        docker.import(Path::new(busybox), IMAGE, &[]);
+        docker.import(IMAGE, &[]);
         Some(docker)
     }
 
@@ -154,16 +149,15 @@ impl Docker {
 
     /// Imports the image again under another name with a change, such as `CMD ["ls"]`.
     pub fn image_with(&self, name: &str, change: &str) {
-        let busybox = BUSYBOX.iter().find(|path| Path::new(path).is_file()).expect("busybox");
-        self.import(Path::new(busybox), name, &["--change", change]);
+        self.import(name, &["--change", change]);
     }
 
-    fn import(&self, busybox: &Path, name: &str, options: &[&str]) {
+    fn import(&self, name: &str, options: &[&str]) {
         let root = tempfile::tempdir_in(self.workspace.path()).expect("a directory");
         let bin = root.path().join("bin");
         fs::create_dir_all(&bin).expect("a directory");
         fs::create_dir(root.path().join("tmp")).expect("a directory");
-        fs::copy(busybox, bin.join("busybox")).expect("busybox");
+        fs::copy(BUSYBOX, bin.join("busybox")).expect("busybox");
         for applet in APPLETS {
             symlink("busybox", bin.join(applet)).expect("an applet");
         }
@@ -201,9 +195,4 @@ impl Drop for Docker {
             let _ = umount2(place, MntFlags::MNT_DETACH);
         }
     }
-}
-
-pub(crate) fn is_installed(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }

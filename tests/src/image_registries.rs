@@ -2,10 +2,9 @@
 
 use crate::{
     ReferenceCluster, Started,
-    docker::is_installed,
     registry::{AUTH, HASH, USER},
 };
-use headroom_test_support::skip;
+use headroom_test_support::needs;
 use std::path::Path;
 
 /// They exit when this is dropped.
@@ -28,15 +27,7 @@ impl ImageRegistries {
         node_count: usize,
         installed: &[(&Path, &str)],
     ) -> Option<(ReferenceCluster, Self)> {
-        if !["docker-registry", "umoci", "skopeo", "busybox", "openssl"]
-            .into_iter()
-            .all(is_installed)
-        {
-            skip!(
-                "Debian's packages docker-registry, umoci, skopeo, busybox-static and openssl are not installed"
-            );
-            return None;
-        }
+        needs!(Busybox, DockerRegistry, OpenSsl, Python, Skopeo, Umoci);
         let tests = [(Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests")];
         let cluster = ReferenceCluster::new(node_count, &[&tests, installed].concat())?;
         let servers = cluster.operator().spawn(&format!(

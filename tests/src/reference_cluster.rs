@@ -17,6 +17,7 @@ use std::{
 };
 
 use headroom_harness::cgroups::ServiceGroup;
+use headroom_test_support::needs;
 
 use crate::{
     Daemon, Link, Machine, Network, Shell, Workspace, can_run,
@@ -87,7 +88,9 @@ impl ReferenceCluster {
     #[must_use]
     pub fn new(node_count: usize, installed: &[(&Path, &str)]) -> Option<Self> {
         let names = machine_names(node_count);
-        let network = can_run().then(|| Network::new(names.len() as u8))?;
+        can_run().then_some(())?;
+        needs!(Iproute2);
+        let network = Network::new(names.len() as u8);
         network.allow_only_port(0, PORT);
         let shared = Workspace::new();
         let machine = |host: usize| {

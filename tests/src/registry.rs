@@ -1,12 +1,12 @@
 //! An image registry that requires a login (Debian's package docker-registry).
 
-use headroom_test_support::skip;
+use headroom_test_support::needs;
 use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
-use crate::{Workspace, daemon::Daemon, docker::is_installed, ports::free_port, wait::wait_until};
+use crate::{Workspace, daemon::Daemon, ports::free_port, wait::wait_until};
 
 pub(crate) const USER: &str = "someone";
 /// The user name and the password `p~s?w>rd~~??>>`, in base64. The credentials that Docker gets
@@ -30,10 +30,7 @@ impl Registry {
     /// The program ends by itself.
     #[must_use]
     pub fn start() -> Option<Self> {
-        if !is_installed("docker-registry") {
-            skip!("Debian's package docker-registry is not installed");
-            return None;
-        }
+        needs!(DockerRegistry);
         headroom_harness::namespaces::leave_host_network();
         let workspace = Workspace::new();
         let address = format!("127.0.0.1:{}", free_port());

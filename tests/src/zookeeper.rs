@@ -1,7 +1,7 @@
 //! A ZooKeeper ensemble of the test's own, from Debian's package. `HEADROOM_TEST_ZOOKEEPER` may name a
 //! directory with the jars of another version.
 
-use headroom_test_support::skip;
+use headroom_test_support::{ZOOKEEPER_JAR, needs};
 use std::{
     env,
     ffi::OsString,
@@ -9,7 +9,7 @@ use std::{
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
@@ -17,7 +17,6 @@ use nix::sys::signal::Signal;
 
 use crate::{daemon::Daemon, older_zookeeper, ports::free_port, slow_link, wait::wait_until};
 
-const CLASSES: &str = "/usr/share/java/zookeeper.jar";
 const JARS: &str = "HEADROOM_TEST_ZOOKEEPER";
 /// The ensemble notices the end of a session up to a tick late.
 const TICK_MS: u32 = 200;
@@ -43,13 +42,11 @@ impl ZooKeeper {
     /// Whether ZooKeeper can run here. If not, prints the reason.
     #[must_use]
     pub fn is_installed() -> bool {
-        let java = Command::new("java").arg("-version").stderr(Stdio::null()).status();
-        let is_there = env::var_os(JARS).is_some() || Path::new(CLASSES).exists();
-        let is_installed = is_there && java.is_ok_and(|status| status.success());
-        if !is_installed {
-            skip!("ZooKeeper is not installed (Debian: zookeeper default-jre-headless)");
+        needs!(Java);
+        if env::var_os(JARS).is_none() {
+            needs!(ZooKeeper);
         }
-        is_installed
+        true
     }
 
     /// Starts `count` members, which keep their data in `dir`. None: ZooKeeper is not installed.
@@ -206,7 +203,7 @@ impl ZooKeeper {
 
 /// The class path of the servers.
 fn classes() -> OsString {
-    env::var_os(JARS).map_or_else(|| CLASSES.into(), |jars| Path::new(&jars).join("*").into())
+    env::var_os(JARS).map_or_else(|| ZOOKEEPER_JAR.into(), |jars| Path::new(&jars).join("*").into())
 }
 
 impl Member {

@@ -6,22 +6,13 @@ mod tree;
 use std::{fs, path::PathBuf};
 
 use anyhow::{Context as _, Result};
+use headroom_test_support::Tool;
 
-use crate::{
-    architecture::Architecture,
-    libmesos, python_client, shipped,
-    system::{self, Tool},
-    workspace,
-};
+use crate::{architecture::Architecture, libmesos, python_client, shipped, tools, workspace};
 use archives::Packer;
 
-pub(crate) const TOOLS: [Tool; 5] = [
-    ("cc", "gcc"),
-    ("dpkg-deb", "dpkg"),
-    ("git", "git"),
-    ("python3", "python3-venv"),
-    ("rpmbuild", "rpm"),
-];
+pub(crate) const TOOLS: [Tool; 5] =
+    [Tool::Apt, Tool::CCompiler, Tool::Git, Tool::PythonVenv, Tool::Rpm];
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -42,7 +33,7 @@ pub(crate) fn directory() -> PathBuf {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    system::require(&TOOLS)?;
+    tools::require(&TOOLS)?;
     let other = Some(Architecture::ARM64).filter(|it| arguments.arm64 && *it != Architecture::HOST);
     // Downloads can fail, so they come before the long build.
     let client = python_client::install()?.1;

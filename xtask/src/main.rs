@@ -8,6 +8,7 @@ mod dist;
 mod harm;
 mod ignored_tests;
 mod install;
+mod install_tools;
 mod job_bench;
 mod libmesos;
 mod prebuilt;
@@ -24,6 +25,7 @@ mod system;
 mod tally;
 mod test;
 mod toolchain;
+mod tools;
 mod vm;
 mod workspace;
 
@@ -70,6 +72,8 @@ enum Chore {
     CheckEbpf,
     /// Run all tests; prints the reason for each skipped one.
     Test(test::Arguments),
+    /// Install all tools that the tests use with apt-get, as root. Debian starts Docker, Redis and a registry.
+    InstallTools(install_tools::Arguments),
     /// Runs one test, and removes what it leaves behind (the test runner starts it itself).
     #[command(hide = true)]
     Supervise(runner::supervisor::Arguments),
@@ -103,6 +107,7 @@ fn run() -> anyhow::Result<()> {
         Chore::Release(arguments) => release::run(&arguments),
         Chore::CheckEbpf => prebuilt::check(),
         Chore::Test(arguments) => test::run(&arguments),
+        Chore::InstallTools(arguments) => install_tools::run(&arguments),
         Chore::Supervise(arguments) => runner::supervisor::run(&arguments),
         Chore::Vm(arguments) => vm::run(&arguments),
     }

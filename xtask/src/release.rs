@@ -16,30 +16,24 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use headroom_test_support::Tool;
 use nix::unistd::geteuid;
 
 use crate::{
     architecture::Architecture,
-    dist, install, python_client, runner,
+    dist, install, python_client,
     suites::{
         packages,
-        table::{COMMON_TOOLS, InRelease, SUITES, Suite},
+        table::{InRelease, SUITES, Suite},
     },
-    system,
     tally::Tally,
     toolchain::output,
-    workspace,
+    tools, workspace,
 };
 use outcome::Outcome;
 
-/// With these, a test that cannot run fails.
-const STRICT: [&str; 5] = [
-    "HEADROOM_TEST_STRICT",
-    "HEADROOM_MESOS_REQUIRED",
-    "HEADROOM_ML_REQUIRED",
-    "HEADROOM_PAGE_REQUIRED",
-    "HEADROOM_YARN_REQUIRED",
-];
+/// With this variable, a test that cannot run fails.
+const STRICT: &str = "HEADROOM_TEST_STRICT";
 /// Unless the user sets it, the soak test has this short form.
 const SOAK_MINUTES: (&str, &str) = ("HEADROOM_SOAK_MINUTES", "3");
 
@@ -68,9 +62,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         only => only.iter().any(|it| it.name == suite.name),
     };
     let selected = || SUITES.iter().filter(is_selected);
-    let mut tools = [&dist::TOOLS[..], &runner::TOOLS, &COMMON_TOOLS].concat();
-    tools.extend(selected().flat_map(|suite| suite.tools));
-    system::require(&tools)?;
+    let mut needed = [&Tool::of_ordinary_tests(), &dist::TOOLS[..]].concat();
+    needed.extend(selected().flat_map(|suite| suite.tools));
+    tools::require(&needed)?;
     ensure!(geteuid().is_root(), "the suites create cgroups and namespaces; run this as root");
     ensure!(
         Architecture::HOST == Architecture::X86_64,
@@ -181,7 +175,7 @@ impl Release {
             .stderr(file);
         command.env(workspace::PROGRAMS, self.dir.join("package/usr/bin"));
         command.env(python_client::WHEEL, packages::made(".whl")?);
-        command.envs(STRICT.map(|name| (name, "1")));
+        command.env(STRICT, "1");
         command.envs(Some(SOAK_MINUTES).filter(|(name, _)| env::var_os(name).is_none()));
         let start = Instant::now();
         let has_succeeded = command.status()?.success();

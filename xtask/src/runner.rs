@@ -6,6 +6,7 @@ pub(crate) mod binaries;
 mod report;
 mod schedule;
 pub(crate) mod supervisor;
+mod tool_check;
 
 use std::{
     io::{Read as _, Seek as _},
@@ -15,21 +16,11 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use headroom_test_support::missing_privilege;
+use headroom_test_support::{Tool, missing_privilege};
 
-use crate::{prebuilt, system, workspace};
+use crate::{prebuilt, tools, workspace};
 use binaries::Test;
 use report::{Outcome, Report};
-
-/// What the tests that start clusters cannot do without.
-pub(crate) const TOOLS: [system::Tool; 6] = [
-    ("curl", "curl"),
-    ("git", "git"),
-    ("ip", "iproute2"),
-    ("ps", "procps"),
-    ("python3", "python3"),
-    ("setpriv", "util-linux"),
-];
 
 pub(crate) struct Options<'a> {
     pub(crate) variables: &'a [(&'a str, PathBuf)],
@@ -41,6 +32,8 @@ pub(crate) struct Options<'a> {
     pub(crate) shows_output: bool,
     /// For tests that download.
     pub(crate) has_host_network: bool,
+    /// Each test may use these without declaring them.
+    pub(crate) declared_tools: &'a [Tool],
 }
 
 impl Default for Options<'_> {
@@ -51,6 +44,7 @@ impl Default for Options<'_> {
             timeout: Duration::from_mins(10),
             shows_output: false,
             has_host_network: false,
+            declared_tools: &[],
         }
     }
 }
@@ -73,7 +67,7 @@ pub(crate) fn run_matching(
         Some(reason) => println!(
             "Each test that creates cgroups, mounts or eBPF programs will be skipped: it {reason}."
         ),
-        None => system::install_missing(&TOOLS)?,
+        None => tools::install_for_tests(),
     }
     let mut tests = Vec::new();
     for binary in binaries::build(targets)? {
@@ -102,6 +96,7 @@ fn run_one(test: &Test, options: &Options<'_>) -> Result<Outcome> {
     let mut command = Command::new("/proc/self/exe");
     command.arg("supervise").arg(format!("--timeout-s={}", options.timeout.as_secs()));
     command.args(options.has_host_network.then_some("--host-network"));
+    command.args(options.declared_tools.iter().map(|tool| format!("--declare={tool:?}")));
     command.arg("--").arg(&test.binary.file);
     command.args(["--exact", "--include-ignored", "--no-capture", "--quiet", &test.name]);
     // With one thread, a test would run on the main thread, and change the namespaces that /proc/self shows.

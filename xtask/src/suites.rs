@@ -4,6 +4,7 @@ mod arm64;
 mod closed;
 mod compose;
 mod first_run;
+mod fresh_debian;
 mod fuzz;
 pub(crate) mod java;
 mod lent;

@@ -26,12 +26,12 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if let Some(suite) = arguments.suite {
-        return (suite.run)();
+        return suite.run();
     }
     if let Some(name) = &arguments.name {
         if let Ok(suite) = Suite::from_str(name, false) {
             eprintln!("running the suite `{name}`; `--filter {name}` selects tests by name");
-            return (suite.run)();
+            return suite.run();
         }
         if java::run(name)? {
             return Ok(());

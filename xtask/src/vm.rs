@@ -8,23 +8,25 @@ mod programs;
 mod skips;
 mod verdict;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
+use headroom_test_support::Tool;
 
-use crate::{system, workspace};
+use crate::{tools, workspace};
 use kernel::Kernel;
 use verdict::Verdict;
 
 /// Debian's kernel series that is tried when none is named.
 const KERNEL: &str = "6.12";
-/// What the machine is made with, and Debian's package of each.
-const NEEDED: [(&str, &str); 7] = [
-    ("qemu-system-x86_64", "qemu-system-x86"),
-    ("busybox", "busybox-static"),
-    ("cpio", "cpio"),
-    ("mke2fs", "e2fsprogs"),
-    ("setpriv", "util-linux"),
-    ("xz", "xz-utils"),
-    ("apt-get", "apt, and with it a Debian"),
+/// What the machine is made with.
+const TOOLS: [Tool; 8] = [
+    Tool::Apt,
+    Tool::Busybox,
+    Tool::Cpio,
+    Tool::E2fsprogs,
+    Tool::Git,
+    Tool::Iproute2,
+    Tool::QemuX86,
+    Tool::Xz,
 ];
 
 /// Options of the machine.
@@ -45,10 +47,8 @@ pub(crate) fn run_all() -> Result<()> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    if let Some(why) = missing() {
-        println!("skipped: {why}");
-        return Ok(());
-    }
+    ensure!(cfg!(target_arch = "x86_64"), "the virtual machine is made for x86-64 hosts");
+    tools::require(&TOOLS)?;
     let folder = workspace::target().join("vm");
     let kernel = Kernel::find(&arguments.kernel, &folder)?;
     let runs = programs::build(arguments.only.as_deref(), arguments.filter.as_deref())?;
@@ -65,14 +65,4 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         verdict.is_over()
     })?;
     verdict.conclude()
-}
-
-/// In one line what this machine lacks.
-fn missing() -> Option<String> {
-    if !cfg!(target_arch = "x86_64") {
-        return Some("the machine is made for x86-64 hosts".into());
-    }
-    let (names, packages): (Vec<_>, Vec<_>) = system::missing(&NEEDED).unzip();
-    (!names.is_empty())
-        .then(|| format!("{} missing: install {}", names.join(", "), packages.join(" ")))
 }

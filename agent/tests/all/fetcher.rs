@@ -1,6 +1,6 @@
 //! Fetching files for tasks: real servers, real archives, real containers.
 
-use headroom_test_support::skip;
+use headroom_test_support::needs;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -172,13 +172,12 @@ fn every_kind_of_archive_is_unpacked_and_what_is_none_is_left() {
 
 #[test]
 fn xz_archives_are_unpacked() {
+    needs!(Xz);
     let sandbox = tempfile::tempdir().expect("a sandbox");
     let packed = sandbox.path().join("from.tar");
     fs::write(&packed, tar(&[("x", "x")])).expect("written");
     let done = std::process::Command::new("xz").arg(&packed).status();
-    if !done.is_ok_and(|status| status.success()) {
-        return skip!("there is no xz to pack with");
-    }
+    assert!(done.expect("xz starts").success());
     let value = packed.with_extension("tar.xz").display().to_string();
     let to = Uri { output_file: Some("to.txz".into()), ..uri(&value) };
     fetch(&[to], sandbox.path()).expect("fetched");

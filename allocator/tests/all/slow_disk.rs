@@ -2,7 +2,7 @@
 
 use crate::support::{self, Server, config, hello, info, task};
 use headroom_proto::v1;
-use headroom_test_support::skip;
+use headroom_test_support::{needs, skip};
 use std::{
     path::Path,
     process::{Command, Stdio},
@@ -60,6 +60,7 @@ impl Drop for Disk {
 
 #[tokio::test]
 async fn a_slow_commit_delays_only_what_rests_on_it() {
+    needs!(E2fsprogs);
     let Some(disk) = Disk::mount() else { return };
     let server = Server::with(&config(&disk.root().join("state"))).await;
     let mut agent = server.agent(hello("n1")).await.unwrap();

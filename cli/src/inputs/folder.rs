@@ -207,6 +207,7 @@ mod tests {
 
     #[test]
     fn a_folder_is_packed_without_what_git_ignores() {
+        headroom_test_support::needs!(Git);
         let dir = tempfile::tempdir().expect("a directory");
         for folder in [".git", "src", "target"] {
             fs::create_dir(dir.path().join(folder)).expect("a directory");

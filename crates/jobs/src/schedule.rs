@@ -98,11 +98,8 @@ mod tests {
 
     #[test]
     fn no_run_is_lost_or_doubled_when_the_clocks_change() {
+        headroom_test_support::needs!(TimeZones);
         let berlin = "Europe/Berlin";
-        if Schedule::new("@daily", berlin).is_err() {
-            headroom_test_support::skip!("this machine has no time zones (Debian: tzdata)");
-            return;
-        }
         // 02:30 does not exist on March 28, and is there twice on October 31.
         let spring = times("30 2 * * *", berlin, "2027-03-27T12:00:00Z", 2);
         assert_eq!(spring, ["2027-03-28T01:00:00Z", "2027-03-29T00:30:00Z"]);

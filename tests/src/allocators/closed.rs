@@ -2,6 +2,7 @@
 
 use std::{fs::File, path::PathBuf, process::Command};
 
+use headroom_test_support::needs;
 use nix::sys::signal::Signal;
 
 use super::{Allocators, SESSION};
@@ -40,6 +41,7 @@ impl Hosts {
     }
 
     fn with_ensemble(count: u8) -> Option<Self> {
+        needs!(Iproute2);
         if !ZooKeeper::is_installed() {
             return None;
         }

@@ -5,6 +5,7 @@
 
 mod report;
 
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Json, Program, Settings, can_run, get, get_json, wait_for};
 use nix::sys::signal::Signal;
 
@@ -26,6 +27,7 @@ fn server(name: &str) -> Program {
 
 #[test]
 fn idle_cpus_are_lent_and_nothing_is_promised() {
+    needs!(Python);
     if !can_run() {
         return;
     }
@@ -63,6 +65,7 @@ fn idle_cpus_are_lent_and_nothing_is_promised() {
 
 #[test]
 fn disk_latency_and_fsync_time_are_shown_for_owners_and_tasks() {
+    needs!(Python);
     if !can_run() {
         return;
     }
@@ -129,6 +132,7 @@ fn verdict(settings: &Settings, name: &str) -> Option<String> {
 
 #[test]
 fn a_trial_finds_who_is_harmed_and_accuses_nobody_else() {
+    needs!(Python);
     if !can_run() {
         return;
     }

@@ -1,7 +1,7 @@
 //! Who may do what on one machine, without any setting: root operates the cluster, and everybody
 //! else runs and ends tasks as themselves.
 
-use headroom_test_support::link_program;
+use headroom_test_support::{link_program, needs};
 use headroom_tests::{Cluster, Done, LONG, MesosFramework, Settings, Started, can_run, program};
 use nix::unistd::{Uid, setfsuid};
 use serde_json::json;
@@ -70,6 +70,7 @@ const JSON: &str = "Content-Type: application/json\r\n";
 
 #[test]
 fn an_ordinary_user_runs_sees_and_ends_their_own_tasks() {
+    needs!(Python);
     let Some(cluster) = Cluster::quick() else { return };
     let person = Person::at(&cluster);
     let done = person.headroom(&["run", "--memory", "64MiB", "--", "id", "-un"]);

@@ -3,6 +3,7 @@
 
 use std::{process::Command, thread, time::Duration};
 
+use headroom_test_support::needs;
 use headroom_tests::{
     Abroad, MASTER, MesosFramework, NoEvent, Settings, can_run, get, source, wait_until,
 };
@@ -22,6 +23,7 @@ fn info(name: &str) -> serde_json::Value {
 
 #[test]
 fn a_client_without_tls_runs_a_task_through_the_proxy() {
+    needs!(Iproute2, Python);
     if !can_run() {
         return;
     }
@@ -36,6 +38,7 @@ fn a_client_without_tls_runs_a_task_through_the_proxy() {
 
 #[test]
 fn a_stream_through_the_proxy_ends_with_its_leader_and_holds_nobody_up() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -73,6 +76,7 @@ fn a_stream_through_the_proxy_ends_with_its_leader_and_holds_nobody_up() {
 
 #[test]
 fn tokens_start_gangs_and_send_files_from_another_machine() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

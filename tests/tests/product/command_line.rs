@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use headroom_test_support::write_script;
+use headroom_test_support::{needs, write_script};
 use headroom_tests::{Cluster, Done, Settings, Started, Workspace, can_run, wait_until};
 use nix::sys::signal::Signal;
 
@@ -38,6 +38,7 @@ fn a_state_directory_may_be_relative() {
 
 #[test]
 fn a_program_and_files_of_this_directory_are_sent_along() {
+    needs!(Git);
     let Some(cluster) = Cluster::quick() else { return };
     let dir = tempfile::tempdir().expect("a directory");
     script(dir.path(), "serve", "#!/bin/sh\ncat \"$1\"; test -x \"$1\" || echo plain\n");

@@ -4,7 +4,7 @@
 //! An HTML comment in the line above a block, which readers do not see, changes that:
 //! `<!-- not run: REASON -->`, or `<!-- keeps running -->` for a daemon in a second terminal.
 
-use headroom_test_support::{link_program, write_script};
+use headroom_test_support::{link_program, needs, write_script};
 use std::{
     fs::{self, File},
     os::unix::{
@@ -224,13 +224,14 @@ fn wait(child: &mut Child) -> bool {
     false
 }
 
-/// A test for each document, so that they run beside one another.
+/// A test for each document, so that they run beside one another. The tools that its commands use follow `=>`.
 macro_rules! documents {
-    ($($name:ident: $path:expr,)*) => {
+    ($($name:ident: $path:expr $(=> $tools:tt)?,)*) => {
         const TESTED: &[&str] = &[$($path),*];
         $(
             #[test]
             fn $name() {
+                $(needs! $tools;)?
                 run($path, "");
             }
         )*
@@ -239,14 +240,14 @@ macro_rules! documents {
 
 documents! {
     readme: README,
-    batch: "docs/guides/batch-jobs.md",
+    batch: "docs/guides/batch-jobs.md" => (Git, Python),
     checkpoints: "docs/guides/checkpoints.md",
     store: "docs/guides/store.md",
     slurm: "docs/guides/slurm.md",
     controlling: "docs/guides/controlling-a-server.md",
     forecast: "docs/guides/evaluating-forecasts.md",
-    forecaster: "docs/concepts/forecasting.md",
-    frameworks: "docs/guides/writing-a-framework.md",
+    forecaster: "docs/concepts/forecasting.md" => (Python),
+    frameworks: "docs/guides/writing-a-framework.md" => (Curl, Python),
     failover_reference: "docs/reference/failover.md",
     first_job: "docs/guides/first-job.md",
     gangs: "docs/guides/gangs-and-mpi.md",
@@ -254,25 +255,25 @@ documents! {
     how_it_works: "docs/concepts/how-it-works.md",
     idle_servers: "docs/guides/idle-servers.md",
     install: "docs/guides/install.md",
-    job_api: "docs/reference/job-api.md",
+    job_api: "docs/reference/job-api.md" => (Curl),
     lending: "docs/concepts/lending.md",
     limits: "docs/reference/limits.md",
     machines: "docs/guides/adding-nodes.md",
     measuring: "docs/concepts/measuring.md",
-    mesos: "docs/reference/mesos-api.md",
+    mesos: "docs/reference/mesos-api.md" => (Curl, Python),
     nodes: "docs/guides/node-maintenance.md",
     operations: "docs/guides/backups-and-failures.md",
     performance: "docs/performance.md",
     protection: "docs/concepts/protection.md",
     rights: "docs/concepts/access-control.md",
-    sandboxes: "docs/concepts/sandboxes.md",
-    security: "docs/guides/security.md",
+    sandboxes: "docs/concepts/sandboxes.md" => (Git),
+    security: "docs/guides/security.md" => (Curl, Python),
     services: "docs/guides/services.md",
     sharing: "docs/guides/roles-and-quotas.md",
     sharing_a_cluster: "docs/guides/sharing-a-cluster.md",
     simulate: "docs/guides/simulating-schedules.md",
     troubleshooting: "docs/guides/troubleshooting.md",
-    watching: "docs/guides/monitoring.md",
+    watching: "docs/guides/monitoring.md" => (Curl),
 }
 
 /// Runs a guide as an ordinary user of the reference cluster.
@@ -287,6 +288,7 @@ fn run_on_lent_servers(document: &str, machine: fn(&ReferenceCluster) -> &Machin
 
 #[test]
 fn batch_on_lent_servers() {
+    needs!(Git, Python);
     run_on_lent_servers("docs/guides/batch-jobs.md", |cluster| &cluster.laptop);
 }
 
@@ -309,6 +311,7 @@ const FRAMEWORK: &str = "docs/guides/frameworks-on-lent-servers.md";
 
 #[test]
 fn framework_on_lent_servers() {
+    needs!(Curl, Python);
     let examples = root().join("examples");
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[(&examples, "/mnt/examples")]) else {
         return;
@@ -373,6 +376,7 @@ fn docker() {
 
 #[test]
 fn failover() {
+    needs!(Curl);
     if ZooKeeper::is_installed() {
         run(FAILOVER, "");
     }

@@ -4,6 +4,7 @@ mod services;
 
 use std::{fs, os::unix::fs::symlink, process::Command};
 
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Docker, Done, IMAGE, Settings, Started, can_run, wait_until};
 
 /// Runs a line of the shell, in which `$H` is the command.
@@ -87,6 +88,7 @@ fn a_container_is_visited_inside_its_image() {
 
 #[test]
 fn a_port_on_the_loopback_of_a_container_is_forwarded() {
+    needs!(Curl);
     let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
     let cluster = Cluster::up(&docker.settings(Settings::quick()));
     let line =

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Json, Settings, Workspace, can_run, wait_until};
 
 /// Compiles the library, and returns its directory.
@@ -26,6 +27,7 @@ fn up(settings: &Settings, workspace: Workspace) -> Cluster {
 
 #[test]
 fn each_task_gets_gpus_of_its_own() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }
@@ -49,6 +51,7 @@ fn each_task_gets_gpus_of_its_own() {
 
 #[test]
 fn devices_that_mig_made_are_gpus() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }
@@ -68,6 +71,7 @@ fn share(cluster: &Cluster, name: &str, part: &str) -> Json {
 
 #[test]
 fn tasks_share_a_gpu_and_keep_it_through_restarts() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }
@@ -100,6 +104,7 @@ fn tasks_share_a_gpu_and_keep_it_through_restarts() {
 
 #[test]
 fn a_task_that_passes_its_part_of_the_gpu_memory_fails() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }
@@ -135,6 +140,7 @@ const OPENS: &str = "for minor in 1 2 255; do
 
 #[test]
 fn a_task_can_open_only_its_own_gpus() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }
@@ -152,6 +158,7 @@ fn a_task_can_open_only_its_own_gpus() {
 
 #[test]
 fn a_lost_gpu_gets_no_tasks_until_it_is_back() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }

@@ -7,6 +7,7 @@ use std::{
     time::Instant,
 };
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Link, SESSION, Workspace, can_run, wait_until};
 
 /// Checks that nobody else than `leader` begins to lead, for longer than it would take.
@@ -87,6 +88,7 @@ fn compile_clock(dir: &Path) -> PathBuf {
 
 #[test]
 fn a_clock_that_jumps_by_hours_changes_nothing() {
+    needs!(CCompiler);
     if !can_run() {
         return;
     }

@@ -8,6 +8,7 @@ mod restore;
 
 use std::{fs, process::Command};
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Done, Hosts, Started, can_run, wait_until};
 
 fn ok(done: Done) -> Done {
@@ -53,6 +54,7 @@ fn task_process(dir: &std::path::Path) -> Vec<u32> {
 
 #[test]
 fn tasks_run_on_when_an_allocator_loses_its_disk() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -106,6 +108,7 @@ fn tasks_run_on_when_an_allocator_loses_its_disk() {
 
 #[test]
 fn a_member_that_has_lost_its_key_gets_another_one() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

@@ -1,6 +1,7 @@
 //! A closed cluster with several allocators, on separate hosts: who joins with one line follows from one leader to
 //! the next, and nobody leads without the cluster's key.
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Json, can_run, wait_for, wait_until};
 use tokio::runtime::Runtime;
 use zookeeper_client::Client;
@@ -40,6 +41,7 @@ fn end_invitations(url: &str) {
 
 #[test]
 fn an_allocator_joins_with_one_line_and_leads_its_members() {
+    needs!(Curl);
     let Some(hosts) = can_run().then(|| Allocators::hosts(3)).flatten() else { return };
     let (first, second, node) = (0, 1, 2);
     let leader = hosts.start_allocator(first, &[]);
@@ -126,6 +128,7 @@ fn an_allocator_joins_with_one_line_and_leads_its_members() {
 
 #[test]
 fn closing_a_cluster_names_the_standbys_that_could_not_lead() {
+    needs!(Curl);
     let Some(hosts) = can_run().then(|| Allocators::hosts(3)).flatten() else { return };
     let leader = hosts.start_allocator(0, &["--open"]);
     wait_until("it leads", || leader.err().contains("listening"));

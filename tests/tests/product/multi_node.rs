@@ -2,6 +2,7 @@
 
 use std::{fs::File, sync::mpsc, thread, time::Instant};
 
+use headroom_test_support::needs;
 use headroom_tests::{
     Cluster, Daemon, Docker, IMAGE, Link, Network, Settings, Workspace, can_run, program, wait_for,
     wait_until,
@@ -49,6 +50,7 @@ fn has_api(docker: &Docker) -> bool {
 
 #[test]
 fn services_find_each_other_across_a_drain_and_the_loss_of_a_node() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
+use headroom_test_support::needs;
 use headroom_tests::{Daemon, Started, Workspace, ZooKeeper, free_port, program, wait_until};
 use nix::sys::signal::Signal;
 
@@ -43,6 +44,7 @@ fn start_server(dir: &Path, port: u16) -> Daemon {
 
 #[test]
 fn an_allocator_leads_on_a_secured_ensemble() {
+    needs!(OpenSsl);
     if !ZooKeeper::is_installed() {
         return;
     }

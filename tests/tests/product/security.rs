@@ -14,6 +14,7 @@ mod world;
 use agents::Posing;
 use attempts::{ATTEMPTS, Attempt};
 use callers::{Answer, Caller};
+use headroom_test_support::needs;
 use headroom_tests::can_run;
 use world::World;
 
@@ -58,6 +59,7 @@ impl Row {
 
 #[test]
 fn nobody_gets_more_than_they_were_given() {
+    needs!(Curl, Iproute2, Python);
     if !can_run() {
         return;
     }

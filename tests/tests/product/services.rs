@@ -4,6 +4,7 @@ mod data;
 mod redeploy;
 mod starts;
 
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Docker, Done, IMAGE, Network, Settings, Started, can_run};
 use std::fs;
 
@@ -15,6 +16,7 @@ struct Shop {
 
 impl Shop {
     fn start(settings: Settings) -> Option<Self> {
+        needs!(Iproute2);
         can_run().then(|| Network::new(0))?;
         let docker = Docker::start_bridged(&[])?;
         let cluster = Cluster::start_separately(&docker.settings(settings));

@@ -8,6 +8,7 @@ use std::{
     thread,
 };
 
+use headroom_test_support::needs;
 use headroom_tests::{
     Allocators, Json, Link, Network, Started, Workspace, ZooKeeper, can_run, get, program,
     wait_until,
@@ -66,6 +67,7 @@ fn a_standby_says_that_it_is_one_and_who_leads() {
 
 #[test]
 fn a_leader_that_no_agent_reaches_lets_another_one_lead() {
+    needs!(Iproute2);
     if !can_run() || !ZooKeeper::is_installed() {
         return;
     }
@@ -224,6 +226,7 @@ fn a_replaced_session_ends_the_leadership() {
 
 #[test]
 fn a_client_that_reaches_only_standbys_names_the_leader() {
+    needs!(Iproute2);
     let Some(cluster) = can_run().then(Allocators::start_on_hosts).flatten() else { return };
     let leader = cluster.wait_for_leader(None);
     cluster.cut(leader, Link::Agents);

@@ -19,7 +19,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use headroom_harness::{cgroups, guard, namespaces, wait::LONG};
-use headroom_test_support::missing_privilege;
+use headroom_test_support::{Tool, missing_privilege};
 use nix::{
     sys::{
         prctl::{set_child_subreaper, set_pdeathsig},
@@ -31,6 +31,8 @@ use nix::{
     unistd::{Pid, alarm, setsid},
 };
 
+use super::tool_check::ToolCheck;
+
 const MOUNTS: &str = "/proc/self/mounts";
 
 #[derive(clap::Args)]
@@ -39,6 +41,9 @@ pub(crate) struct Arguments {
     timeout_s: u32,
     #[arg(long)]
     host_network: bool,
+    /// A tool that the test may use without declaring it
+    #[arg(long = "declare", value_parser = parse_tool)]
+    declared_tools: Vec<Tool>,
     program: OsString,
     arguments: Vec<OsString>,
 }
@@ -51,14 +56,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     setsid()?;
     let mut command = Command::new(&arguments.program);
     command.args(&arguments.arguments).stdout(io::stderr());
-    if missing_privilege().is_none() {
+    let tool_check = if missing_privilege().is_none() {
         namespaces::own_mounts();
         if !arguments.host_network {
             namespaces::own_network();
             namespaces::show_own_interfaces();
             command.env(namespaces::OWN_NETWORK, "1");
         }
-    }
+        ToolCheck::in_system_dirs(&mut command)?
+    } else {
+        ToolCheck::on_path(&mut command)?
+    };
+    tool_check.declare(&arguments.declared_tools)?;
     let mounts = fs::read_to_string(MOUNTS)?;
     let test = spawn(command)?;
     alarm::set(arguments.timeout_s.max(1));
@@ -69,7 +78,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     clean_up(test)?;
     let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     println!("{}", (usage.user_time() + usage.system_time()).num_milliseconds() as f64 / 1e3);
-    result
+    // An undeclared tool is the likely cause of any other failure.
+    tool_check.finish().and(result)
+}
+
+fn parse_tool(name: &str) -> Result<Tool> {
+    let tool = Tool::ALL.iter().find(|tool| format!("{tool:?}") == name);
+    tool.copied().context("tests/support/src/tools.rs has no such tool")
 }
 
 fn spawn(mut command: Command) -> Result<Pid> {

@@ -7,7 +7,6 @@ work=$(mktemp -d /var/tmp/first-run.XXXXXX)
 clone="$work/my projects/headroom"
 cgroup=headroom-first-run-$$
 environment=(env -i "PATH=$work/rust/bin:/usr/sbin:/usr/bin:/sbin:/bin" "CARGO_HOME=$work/cargo" CARGO_NET_OFFLINE=true)
-as_user=(setpriv --reuid 65534 --regid 65534 --clear-groups --no-new-privs)
 export DOCKER_HOST=unix://$work/docker.sock
 passed=0
 
@@ -94,13 +93,7 @@ eventually "$work/headroom" run --detach --name neighbour --cpus 0.1 -- sh -c 'd
 eventually "$work/headroom" exec neighbour -- grep . started
 machine > "$work/before"
 
-echo "as a user without sudo:"
-chown -R 65534 "$clone" "$work/cargo"
-ends_with '^3 real tasks.*only simulated.*needs root' "${as_user[@]}" "${environment[@]}" cargo xtask demo
-ends_with 'tests passed' "${as_user[@]}" "${environment[@]}" cargo xtask test
-
 echo "as root:"
-chown -R 0 "$clone" "$work/cargo"
 ends_with '^The batch job got' "${environment[@]}" cargo xtask demo
 ends_with 'tests passed' "${environment[@]}" cargo xtask test
 eventually is_unchanged

@@ -10,7 +10,8 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
+use headroom_test_support::Tool;
 
 use crate::{ignored_tests, install, libmesos, spark_jar, workspace};
 
@@ -37,16 +38,12 @@ pub(crate) fn run(word: &str) -> Result<bool> {
         "spark" => &[("spark", ""), ("spark_faults", ""), ("docs", "spark")],
         _ if word.starts_with("flink") => &[("flink", word)],
         _ if word.starts_with("spark4") => &[("spark4", word)],
-        _ if word.starts_with("spark_shuffles") => {
-            return run_submit_with(&SPARKS[..1], word).map(|()| true);
-        }
         _ if word.starts_with("spark_") => &[("spark", word)],
         _ => return Ok(false),
     };
-    for (program, package) in [("javac", "openjdk-17-jdk-headless"), ("python3", "python3-venv")] {
-        if workspace::find_program(program).is_none() {
-            bail!("{program} is not installed (Debian: {package})");
-        }
+    ignored_tests::declare_tools(vec![Tool::Jdk, Tool::PythonVenv])?;
+    if word.starts_with("spark_shuffles") {
+        return run_submit_with(&SPARKS[..1], word).map(|()| true);
     }
     // The whole suite has the library that users get, which the guide's commands name.
     let build_library = if word == "spark" { libmesos::build } else { libmesos::build_for_tests };

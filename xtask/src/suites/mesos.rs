@@ -5,12 +5,12 @@
 //! `tests/tests/product/mesos_clients.rs`.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use crate::{
     ignored_tests,
@@ -24,8 +24,6 @@ pub(crate) const CLIENTS: &str = "HEADROOM_MESOS_CLIENTS";
 pub(crate) const HA_KILLS: &str = "HEADROOM_HA_KILLS";
 /// The tests with jobs that must survive dead leaders.
 const JOBS: &str = "ha_jobs";
-/// If this variable is 1, a failed installation is an error. Otherwise the tests are skipped.
-const REQUIRED: &str = "HEADROOM_MESOS_REQUIRED";
 const HTTP_PARSER: &str = "http-parser==0.9.0";
 const BUILD_TOOLS: [&str; 3] = ["cython==3.1.4", "setuptools==80.9.0", "wheel==0.45.1"];
 const PYTHON_CLIENTS: [&str; 3] = ["pymesos==0.3.15", "avmesos==0.4.2", "toil==9.6.0"];
@@ -41,9 +39,6 @@ require github.com/pborman/uuid v1.2.1
 require github.com/pquerna/ffjson v0.0.0-20190930134022-aa0246cd15f7
 ";
 const GO_PROGRAMS: [&str; 2] = ["example-scheduler", "example-executor"];
-const PROGRAMS: [&str; 5] = ["python3", "cc", "node", "npm", "go"];
-/// The Debian packages that bring them.
-const DEBIAN: &str = "python3-venv python3-dev gcc nodejs npm golang-go";
 
 pub(super) fn run() -> Result<()> {
     with_clients(|clients| {
@@ -63,23 +58,12 @@ pub(super) fn run_jobs(kills: &str) -> Result<()> {
 
 pub(crate) fn with_clients(run: impl FnOnce(PathBuf) -> Result<()>) -> Result<()> {
     let clients = workspace::target().join("mesos-clients");
-    if let Err(problem) = install(&clients) {
-        if env::var(REQUIRED).is_ok_and(|value| value == "1") {
-            return Err(problem);
-        }
-        println!("skipped: the clients of Mesos cannot be installed: {problem:#}");
-        return Ok(());
-    }
+    install(&clients)?;
     run(clients)
 }
 
 /// Installs the libraries, unless the same versions are installed.
 fn install(clients: &Path) -> Result<()> {
-    for program in PROGRAMS {
-        if workspace::find_program(program).is_none() {
-            bail!("{program} is not installed (Debian: {DEBIAN})");
-        }
-    }
     let versions = [&BUILD_TOOLS[..], &[HTTP_PARSER], &PYTHON_CLIENTS, &[NODE_CLIENT, GO_MODULES]];
     let versions = versions.concat();
     install::once(clients, &versions.join("\n"), |clients| {

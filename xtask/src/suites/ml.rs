@@ -7,8 +7,6 @@ use anyhow::Result;
 
 use crate::{ignored_tests, install, workspace};
 
-/// If this variable is 1, a failed installation is an error. Otherwise the tests are skipped.
-const REQUIRED: &str = "HEADROOM_ML_REQUIRED";
 /// If this variable is 1, PyTorch is installed too: 3 GB to fetch.
 const TORCH: &str = "HEADROOM_ML_TORCH";
 const PACKAGES: &[&str] = &[
@@ -30,20 +28,11 @@ pub(super) fn run() -> Result<()> {
 
 /// Installs the libraries for tests that need them.
 pub(crate) fn with_libraries(run: impl FnOnce(PathBuf) -> Result<()>) -> Result<()> {
-    let is_set = |name| env::var(name).is_ok_and(|value| value == "1");
-    let torch = is_set(TORCH).then_some(TORCH_PACKAGE);
+    let torch = env::var(TORCH).is_ok_and(|value| value == "1").then_some(TORCH_PACKAGE);
     let packages = [PACKAGES, torch.as_slice()].concat();
     let dir = workspace::target().join("ml");
     let installed = install::once(&dir, &packages.join("\n"), |dir| {
         install::step(install::venv(dir)?(&["install"]).args(&packages))
-    });
-    let installed = match installed {
-        Ok(installed) => installed,
-        Err(problem) if is_set(REQUIRED) => return Err(problem),
-        Err(problem) => {
-            println!("skipped: the libraries cannot be installed: {problem:#}");
-            return Ok(());
-        }
-    };
+    })?;
     run(installed)
 }

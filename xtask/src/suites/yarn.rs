@@ -4,16 +4,13 @@
 //! The first test fetches Hadoop into the target directory, as `headroom yarn up` does for a user. Those of
 //! a team's own Hadoop get theirs from `tests/hadoop/install.sh`.
 
-use std::{env, path::PathBuf, process::Command};
+use std::{path::PathBuf, process::Command};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use super::java;
 use crate::{ignored_tests, install, runner::Options, workspace};
 
-/// If this variable is 1, a missing program is an error. Otherwise the tests are skipped.
-const REQUIRED: &str = "HEADROOM_YARN_REQUIRED";
-const PROGRAMS: [&str; 2] = ["java", "mvn"];
 const INSTALL_SCRIPT: &str = include_str!("../../../tests/hadoop/install.sh");
 
 pub(super) fn run() -> Result<()> {
@@ -38,16 +35,7 @@ pub(crate) fn install_team_hadoop() -> Result<(&'static str, PathBuf)> {
     Ok(("HEADROOM_TEAM_HADOOP", dir))
 }
 
-/// Looks for what Hadoop needs. The variables say where its tests keep it.
+/// The variables say where the tests keep Hadoop.
 pub(crate) fn with_hadoop(run: impl FnOnce(&[(&str, PathBuf)]) -> Result<()>) -> Result<()> {
-    if let Some(program) = PROGRAMS.into_iter().find(|name| workspace::find_program(name).is_none())
-    {
-        let why = format!("{program} is not installed (Debian: default-jre-headless maven)");
-        if env::var(REQUIRED).is_ok_and(|value| value == "1") {
-            bail!(why);
-        }
-        println!("skipped: {why}");
-        return Ok(());
-    }
     run(&[("HEADROOM_YARN_DIR", workspace::target().join("yarn"))])
 }

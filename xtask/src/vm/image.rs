@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use headroom_test_support::Tool;
 
 use super::{
     kernel::{Kernel, stem},
@@ -23,13 +24,14 @@ const INIT: &str = include_str!("init.sh");
 /// The script on the disk that runs the tests.
 const GUEST: &str = include_str!("guest.sh");
 /// Programs that tests need, and that busybox lacks or has with fewer options.
-const TOOLS: [&str; 22] = [
+const TOOLS: [&str; 23] = [
     "bash",
     "cut",
     "dash",
     "dd",
     "fsfreeze",
     "getent",
+    "git",
     "head",
     "ionice",
     "ip",
@@ -47,8 +49,6 @@ const TOOLS: [&str; 22] = [
     "unshare",
     "xz",
 ];
-/// Copied if installed. Without them, tests with Docker are skipped.
-const DOCKER: [&str; 5] = ["containerd", "containerd-shim-runc-v2", "docker", "dockerd", "runc"];
 /// Free space on the disk for the tests.
 const ROOM_MIB: u64 = 1024;
 const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\n\
@@ -129,7 +129,9 @@ fn make_disk(runs: &[Run], root: &Path, disk: &Path) -> Result<()> {
     for tool in TOOLS {
         programs.push((program(tool)?, Path::new("/usr/bin").join(tool)));
     }
-    for part in DOCKER.iter().filter_map(|name| Some((program(name).ok()?, name))) {
+    // Without them, tests with Docker are skipped.
+    let docker = Tool::Docker.definition().programs;
+    for part in docker.iter().filter_map(|name| Some((program(name).ok()?, name))) {
         programs.push((part.0, Path::new("/usr/bin").join(part.1)));
     }
     // Tests look for the programs where these were built.
@@ -168,7 +170,7 @@ fn libraries_of(program: &Path) -> Vec<PathBuf> {
 }
 
 fn program(name: &str) -> Result<PathBuf> {
-    workspace::find_program(name).with_context(|| format!("{name} is missing"))
+    headroom_test_support::find_program(name).with_context(|| format!("{name} is missing"))
 }
 
 fn inside(root: &Path, path: &Path) -> PathBuf {

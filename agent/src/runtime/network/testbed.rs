@@ -30,10 +30,7 @@ impl Testbed {
     /// 2. `None`: the test is skipped, and has said why.
     pub(crate) fn new(name: &str) -> Option<Self> {
         headroom_test_support::is_privileged().then_some(())?;
-        if Command::new("tc").arg("-V").output().is_err() {
-            headroom_test_support::skip!("needs ip and tc of Debian's iproute2");
-            return None;
-        }
+        headroom_test_support::needs!(Iproute2);
         let hierarchy = crate::cgroup::Hierarchy::detect().expect("cgroups");
         let parent = format!("headroom-test-{}-{name}", process::id());
         let tree = Tree::create(&hierarchy, &parent).expect("a tree");

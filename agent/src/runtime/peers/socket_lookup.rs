@@ -62,11 +62,8 @@ mod tests {
             return;
         }
         nix::sched::unshare(CloneFlags::CLONE_NEWNET).expect("a network of this thread's own");
-        let Ok(true) =
-            Command::new("ip").args(["link", "set", "lo", "up"]).status().map(|it| it.success())
-        else {
-            return headroom_test_support::skip!("needs ip, of Debian's iproute2");
-        };
+        headroom_test_support::needs!(Iproute2);
+        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
         let own = TcpListener::bind("0.0.0.0:80").expect("a port");
         let lookup = SocketLookup::attach(nix::unistd::gettid().as_raw()).expect("attached");
         for (address, listener) in [

@@ -13,7 +13,7 @@ use headroom_agent::{
     sandbox::fetcher::Uri,
 };
 use headroom_agent_core::exit::Outcome;
-use headroom_test_support::skip;
+use headroom_test_support::needs;
 use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},
@@ -174,9 +174,7 @@ fn unix_sockets_of_the_node_are_closed_as_far_as_the_kernel_can() {
     if !can_run() {
         return;
     }
-    if process::Command::new("python3").arg("-V").output().is_err() {
-        return skip!("there is no python3 to connect with");
-    }
+    needs!(Python);
     let (bench, node) = (Bench::new(), visible_dir());
     let (name, file) = (format!("headroom-test-{}", process::id()), node.path().join("socket"));
     let address = SocketAddr::from_abstract_name(&name).expect("a name");

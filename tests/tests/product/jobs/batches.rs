@@ -1,6 +1,7 @@
 //! Short tasks of an array share launches. Users must not notice.
 
 use super::{exit_code, in_workspace, inspect, wait_for_state};
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Json, Settings, can_run, get_json, wait_until};
 use std::{collections::BTreeSet, fs};
 
@@ -89,6 +90,7 @@ fn files_that_a_task_leaves_in_memory_do_not_count_against_the_next_one() {
 
 #[test]
 fn each_task_finds_its_input_files_and_nothing_else() {
+    needs!(Git);
     let Some((cluster, _)) = start() else { return };
     fs::create_dir(cluster.workspace.path().join("in")).expect("a folder");
     for name in ["a", "b", "c", "d", "e", "f"] {

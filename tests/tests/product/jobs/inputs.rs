@@ -1,6 +1,7 @@
 //! Files that a queued job takes along.
 
 use super::{SMALL, exit_code, in_workspace, submit, try_submit};
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Cluster, Settings, Started, Workspace, can_run, wait_until};
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -10,6 +11,7 @@ fn stored_files(cluster: &Cluster) -> usize {
 
 #[test]
 fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
+    needs!(Git);
     let Some(settings) = can_run().then(Settings::quick) else { return };
     let cluster = Cluster::start_separately(&settings);
     fs::create_dir_all(cluster.workspace.path().join("in/data")).expect("a folder");
@@ -38,6 +40,7 @@ fn an_array_gets_its_folder_once_and_keeps_only_what_it_changed() {
 
 #[test]
 fn an_ordinary_user_gets_the_files_of_a_read_only_directory() {
+    needs!(Git);
     let Some(cluster) = Cluster::quick() else { return };
     let data = cluster.workspace.path().join("in/data");
     fs::create_dir_all(&data).expect("a folder");
@@ -69,6 +72,7 @@ fn a_script_and_its_input_outlast_their_sender_and_the_allocator() {
 
 #[test]
 fn a_folder_above_the_limit_is_refused_and_a_lost_file_is_named() {
+    needs!(Git);
     let Some(settings) = can_run().then(Settings::quick) else { return };
     let mut cluster = Cluster::without_agent(&settings, Workspace::new());
     let dir = cluster.workspace.path().to_owned();
@@ -157,6 +161,7 @@ fn a_former_leader_returns_the_files_that_only_it_has() {
 
 #[test]
 fn a_task_gets_the_unchanged_files_of_the_one_before_and_none_of_its_changes() {
+    needs!(Git);
     let Some(settings) = can_run().then(|| Settings::quick().agent("lent_disk_floor_mib = 1\n"))
     else {
         return;

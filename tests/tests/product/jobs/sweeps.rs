@@ -1,6 +1,7 @@
 //! The loop of a sweep: submit a table, see which rows have failed, repair them, and fetch the results.
 
 use super::{SMALL, exit_code, in_workspace, inspect, submit, try_submit};
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Done};
 use std::fs;
 
@@ -11,6 +12,7 @@ fn headroom(cluster: &Cluster, line: &str) -> Done {
 
 #[test]
 fn a_failed_row_is_shown_repaired_and_fetched() {
+    needs!(Git);
     let Some(cluster) = Cluster::quick() else { return };
     let dir = cluster.workspace.path();
     let read = |path: &str| fs::read_to_string(dir.join(path)).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! A task goes on where it was stopped, on any node.
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::{ReferenceCluster, Shell};
 
 /// Counts its attempts in its checkpoint, until it finds `last` there.
@@ -69,6 +70,7 @@ fn a_running_task_is_saved_at_intervals_and_a_half_written_file_costs_no_good_ch
 
 #[test]
 fn exit_code_85_asks_for_a_restart_and_a_signal_warns() {
+    needs!(Git);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     let steps = "--checkpoint state sh -c 'echo $HEADROOM_ATTEMPT >> state/n; [ $HEADROOM_ATTEMPT = 3 ] || exit 85; xargs < state/n'";

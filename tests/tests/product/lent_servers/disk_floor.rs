@@ -1,5 +1,7 @@
 //! Lent tasks leave a server's disk its floor of free space.
 
+use headroom_test_support::needs;
+
 use super::with_one_node;
 
 const FLOOR_MIB: u64 = 500;
@@ -8,6 +10,7 @@ const DISK: &str =
 
 #[test]
 fn short_tasks_and_their_leftovers_stay_above_the_floor() {
+    needs!(E2fsprogs, Python);
     let Some(cluster) = with_one_node(DISK, &format!("lent_disk_floor_mib = {FLOOR_MIB}")) else {
         return;
     };

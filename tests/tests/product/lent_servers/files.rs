@@ -1,10 +1,12 @@
 //! A directory comes back as it was left, as an input, a result or a checkpoint (docs/reference/files.md).
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Docker, IMAGE, Settings, Shell, can_run, wait_until};
 
 #[test]
 fn random_trees_arrive_as_cp_copies_them() {
+    needs!(Python);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.write_file("trees.py", include_str!("files/trees.py"));
@@ -48,6 +50,7 @@ fn random_trees_arrive_as_cp_copies_them() {
 
 #[test]
 fn links_in_results_work_without_their_sandbox() {
+    needs!(Git);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     let task = "--upload data -o out -o f -o '*.pt' sh -c 'mkdir out scratch; echo m > scratch/m; echo real > out/real
@@ -76,6 +79,7 @@ fn links_in_results_work_without_their_sandbox() {
 
 #[test]
 fn the_next_attempt_finds_what_the_last_one_has_left() {
+    needs!(Git);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(
@@ -113,6 +117,7 @@ fn the_next_attempt_finds_what_the_last_one_has_left() {
 
 #[test]
 fn a_task_that_is_preempted_for_disk_space_keeps_its_checkpoint() {
+    needs!(E2fsprogs);
     let disk = "truncate -s 1G disk; mkfs.ext4 -q -m 0 disk; mkdir state; mount -o loop,noinit_itable disk state";
     let Some(cluster) = with_one_node(disk, "lent_disk_floor_mib = 400") else { return };
     let ann = cluster.laptop.shell("ann");
@@ -162,6 +167,7 @@ fn a_docker_container_is_saved_while_it_writes() {
 /// The test takes the place of an uploader, which holds a freeze only for milliseconds.
 #[test]
 fn no_task_stays_frozen_for_an_uploader_or_agent_that_has_died() {
+    needs!(Python);
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out("headroom run --queue -n long sh -c 'while :; do touch alive; sleep 0.05; done'");

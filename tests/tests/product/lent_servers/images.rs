@@ -9,6 +9,7 @@ mod registries;
 mod store;
 mod working_dir;
 
+use headroom_test_support::needs;
 use headroom_tests::{ImageRegistries, ReferenceCluster};
 
 /// With the image `base` at all registries, and no nodes yet.
@@ -32,6 +33,7 @@ fn downloads(cluster: &ReferenceCluster) -> String {
 
 #[test]
 fn a_task_in_an_image_is_an_ordinary_isolated_task() {
+    needs!(Git);
     let Some((mut cluster, _registries)) = with_one_node("") else { return };
     let ann = cluster.laptop.shell("ann");
     let script = "cat /marker input; id -un; echo changed > /marker; ls /usr/lib /home/bob 2>&1 | grep -c such
@@ -68,6 +70,7 @@ fn a_task_in_an_image_is_an_ordinary_isolated_task() {
 
 #[test]
 fn every_form_of_an_image_gives_the_same_files_and_settings() {
+    needs!(Curl);
     let Some((cluster, _registries)) = with_one_node("") else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(
@@ -79,13 +82,14 @@ fn every_form_of_an_image_gives_the_same_files_and_settings() {
         skopeo copy -q --dest-compress-format zstd oci:oci:app oci:zstd; grep -rq tar+zstd zstd; tar -cf zstd.tar -C zstd .
         skopeo copy -q oci:oci:app docker-archive:docker.tar; gzip -k docker.tar
         umoci config --image oci:base --tag foreign --architecture s390x; push foreign library/app:foreign
+        native=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
         entry() {
             skopeo inspect --raw oci:oci:$1 > manifest
             printf '{"mediaType": "application/vnd.oci.image.manifest.v1+json", "size": %d, "digest": "sha256:%.64s",
                 "platform": {"os": "linux", "architecture": "%s"}}' $(wc -c < manifest) "$(sha256sum < manifest)" $2
         }
         curl -fX PUT -H 'Content-Type: application/vnd.oci.image.index.v1+json' allocator:5000/v2/library/app/manifests/all \
-            -d "{\"schemaVersion\": 2, \"manifests\": [$(entry foreign s390x), $(entry app $(dpkg --print-architecture))]}""#,
+            -d "{\"schemaVersion\": 2, \"manifests\": [$(entry foreign s390x), $(entry app $native)]}""#,
     );
     cluster.operator().out("echo redirect > fault");
     for image in [
@@ -126,6 +130,7 @@ fn a_job_keeps_its_digest_and_prefers_the_node_that_has_it() {
 
 #[test]
 fn a_pull_is_lent_work_without_privileges_and_survives_its_task_and_its_agent() {
+    needs!(Procps);
     let Some((mut cluster, _registries)) = with_one_node("") else { return };
     cluster.operator().out("echo stall > fault");
     let ann = cluster.laptop.shell("ann");

@@ -1,5 +1,6 @@
 //! Servers and shells in jobs.
 
+use headroom_test_support::needs;
 use headroom_tests::{LONG, ReferenceCluster};
 use nix::{
     sys::signal::{Signal, kill},
@@ -24,6 +25,7 @@ while True: threading.Thread(target=serve, args=[server.accept()[0]]).start()
 
 #[test]
 fn a_port_of_a_task_is_reached_only_by_its_user() {
+    needs!(Curl, Python);
     let Some(cluster) = with_one_node("", "") else { return };
     let [ann, bob] = ["ann", "bob"].map(|user| cluster.login.shell(user));
     ann.out(
@@ -89,6 +91,7 @@ fn shells_see_what_a_batch_job_sees() {
 
 #[test]
 fn a_forwarded_connection_does_not_hold_up_others_and_a_broken_one_is_reset() {
+    needs!(Python);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.login.shell("ann");
     ann.write_file("flood.py", FLOOD);
@@ -123,6 +126,7 @@ print(last.read())
 
 #[test]
 fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
+    needs!(Procps);
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.login.shell("ann");
     ann.out("mkdir other; MINE=job salloc -N2 -n2 --no-shell");
@@ -148,6 +152,7 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
 
 #[test]
 fn a_shell_survives_restarts_and_says_that_it_was_preempted() {
+    needs!(Procps);
     let Some(mut cluster) = with_one_node("", "") else { return };
     let line = "touch keys; tail -f keys | SHELL=/bin/bash script -qec salloc /dev/null";
     let mut salloc = cluster.login.shell("ann").spawn(line);
@@ -172,6 +177,7 @@ fn a_shell_survives_restarts_and_says_that_it_was_preempted() {
 
 #[test]
 fn commands_run_once_and_lose_no_byte_in_restarts() {
+    needs!(Procps);
     let Some(mut cluster) = with_one_node("", "") else { return };
     let ann = cluster.login.shell("ann");
     ann.out("salloc --no-shell; head -c 30000000 /dev/urandom > sent");

@@ -1,6 +1,7 @@
 //! A server that lends only at some hours.
 
 use super::stop_agent;
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -37,6 +38,7 @@ fn now_s() -> u64 {
 
 #[test]
 fn a_job_goes_on_from_its_checkpoint_in_each_period_and_runs_in_no_other_time() {
+    needs!(Python);
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     cluster.join(0, &hours(&[period(now_s() + 7_200, 60)]));
     cluster.laptop.shell("ann").write_file("job.py", JOB);

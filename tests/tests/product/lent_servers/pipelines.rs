@@ -1,6 +1,7 @@
 //! A job gets the whole results of another one, or does not succeed without saying so.
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::Shell;
 
 const SMALL: &str = "-c 0.1 -m 16MiB";
@@ -181,6 +182,7 @@ fn a_retry_does_not_upload_over_the_results_of_another_job(ann: Shell<'_>) {
 
 #[test]
 fn results_and_checkpoints_survive_later_attempts() {
+    needs!(Git);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     each_run_of_a_cron_job_can_be_fetched(ann);

@@ -1,6 +1,7 @@
 //! The ports of a server stay its owner's.
 
 use super::{AS_INSTALLED, stop_agent, with_one_node};
+use headroom_test_support::needs;
 use headroom_tests::Shell;
 
 const RESERVED: &str = "/proc/sys/net/ipv4/ip_local_reserved_ports";
@@ -30,6 +31,7 @@ fn open_to(user: Shell<'_>, ports: &str) -> String {
 
 #[test]
 fn the_owners_redis_restarts_beside_a_job_that_retries_its_port() {
+    needs!(Redis);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     let root = cluster.nodes[0].shell("root");
@@ -70,6 +72,7 @@ fn the_owners_redis_restarts_beside_a_job_that_retries_its_port() {
 
 #[test]
 fn used_and_listed_ports_stay_closed_and_jobs_get_others() {
+    needs!(Python);
     let settings = "owner_ports = [5432, '20000-29996', '40000-50000']\nlent_sockets_limit = 100";
     let preparation = format!("{AS_INSTALLED}; echo 45000 > {RESERVED}");
     let Some(mut cluster) = with_one_node(&preparation, settings) else { return };
@@ -107,6 +110,7 @@ fn used_and_listed_ports_stay_closed_and_jobs_get_others() {
 
 #[test]
 fn ports_that_owners_have_left_behind_do_not_fail_a_bind_to_port_zero() {
+    needs!(Python);
     let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
     let root = cluster.nodes[0].shell("root");
     root.write_file("try.py", TRY_PORTS);
@@ -133,6 +137,7 @@ print(held is not None)
 
 #[test]
 fn a_bind_to_port_zero_gets_no_listed_port_after_the_kernels_setting_is_reset() {
+    needs!(Python);
     let Some(cluster) = with_one_node(AS_INSTALLED, "owner_ports = ['40000-40999']") else {
         return;
     };
@@ -153,6 +158,7 @@ print(*errors)
 
 #[test]
 fn an_owner_keeps_more_ports_than_the_kernel_can_report_at_once() {
+    needs!(Python);
     let Some(cluster) = with_one_node(AS_INSTALLED, "") else { return };
     let root = cluster.nodes[0].shell("root");
     let agent = cluster.daemon_pids()[0];

@@ -1,6 +1,7 @@
 //! Declared results stay, and nothing else passes for them.
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 #[test]
@@ -63,6 +64,7 @@ fn a_full_disk_loses_scratch_files_and_takes_no_more_results() {
 
 #[test]
 fn a_service_that_crashes_leaves_no_copies_of_its_folder() {
+    needs!(Git);
     let Some(cluster) = with_one_node("", "") else { return };
     let ann = cluster.laptop.shell("ann");
     let root = cluster.nodes[0].shell("root");
@@ -74,6 +76,7 @@ fn a_service_that_crashes_leaves_no_copies_of_its_folder() {
 
 #[test]
 fn patterns_name_results_among_scratch_files_and_inputs() {
+    needs!(Git);
     let Some(mut cluster) = with_one_node("", "") else { return };
     cluster.laptop.shell("ann").out(
         "mkdir app; touch app/sent.csv app/sent.txt

@@ -1,5 +1,6 @@
 //! `sbatch --nodes`, and lent GPUs.
 
+use headroom_test_support::needs;
 use headroom_tests::{ImageRegistries, LONG, NodeSize, ReferenceCluster, Shell};
 use std::{env, path::Path};
 
@@ -70,6 +71,7 @@ const COUNTING_TASK: &str = r#"name=$1-$SLURM_PROCID; [ -z "$SLURM_RESTART_COUNT
 
 #[test]
 fn each_task_gets_one_sigterm_however_its_job_is_stopped() {
+    needs!(Python);
     let Some((cluster, _registries)) = with_image("") else { return };
     let ann = cluster.login.shell("ann");
     ann.write_file("task.sh", COUNTING_TASK);
@@ -123,6 +125,7 @@ fn the_lines_of_several_tasks_stay_whole_and_a_failed_write_fails_the_step() {
 
 #[test]
 fn nothing_outlives_its_step_and_no_job_outlives_its_srun() {
+    needs!(Procps, Python);
     let Some((cluster, _registries)) = with_image("") else { return };
     let ann = cluster.login.shell("ann");
     ann.write_file(
@@ -391,6 +394,7 @@ fn never_starts(user: Shell<'_>, gpus: &str) {
 
 #[test]
 fn only_the_gpus_that_the_operator_lists_are_lent() {
+    needs!(CCompiler);
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[(tests, "/mnt/tests")]) else {
         return;

@@ -1,5 +1,6 @@
 //! Lent tasks hold what they use.
 
+use headroom_test_support::needs;
 use headroom_tests::{LONG, ReferenceCluster, Shell};
 use serde_json::Value;
 
@@ -179,6 +180,7 @@ fn earlier_agent_keeps_the_starting_size_as_the_limit() {
 
 #[test]
 fn a_jvm_without_a_size_gets_a_heap_by_its_node() {
+    needs!(Java);
     let Some(cluster) = with_one_node("", "") else { return };
     let line = "headroom run -- java -XX:+PrintFlagsFinal -version | awk '$2 == \"MaxHeapSize\" { print int($4 / 2^20) }'";
     let heap_mib: u32 = cluster.laptop.shell("ann").out(line).parse().unwrap();

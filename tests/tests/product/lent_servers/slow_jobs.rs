@@ -1,5 +1,6 @@
 //! A user learns where a job's time went, and what it blocks on.
 
+use headroom_test_support::needs;
 use headroom_tests::Shell;
 use serde_json::Value;
 
@@ -30,6 +31,7 @@ fn has_cause(user: Shell<'_>, job: &str, cause: &str) {
 
 #[test]
 fn a_deadlock_is_named_and_only_its_user_can_look_into_it() {
+    needs!(Python);
     let Some(cluster) = with_one_node("", "") else { return };
     let [ann, bob] = ["ann", "bob"].map(|user| cluster.laptop.shell(user));
     ann.out(&format!("headroom run -d -n stuck -- {DEADLOCK}"));

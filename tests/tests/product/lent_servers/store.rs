@@ -9,6 +9,7 @@ mod space;
 mod upgrade;
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::{LONG, ReferenceCluster, Started};
 use serde_json::json;
 use std::{env, fs, path::Path};
@@ -61,6 +62,7 @@ fn outlive_the_nodes(cluster: &mut ReferenceCluster, tasks: u32) {
 
 #[test]
 fn results_and_output_outlive_all_nodes() {
+    needs!(Curl, Git);
     let Some(mut cluster) = ReferenceCluster::start() else { return };
     outlive_the_nodes(&mut cluster, 20);
     let (ann, bob) = (cluster.laptop.shell("ann"), cluster.laptop.shell("bob"));

@@ -1,9 +1,12 @@
 //! A node with `isolation = "strict"`.
 
+use headroom_test_support::needs;
+
 use super::with_one_node;
 
 #[test]
 fn tasks_see_only_system_directories_and_what_is_listed() {
+    needs!(Python);
     let files = "mkdir shop data; echo secret > shop/.env; echo listed > data/set; mount -t tmpfs none /var/lib; echo secret > /var/lib/db";
     let settings =
         "isolation = 'strict'\nreadable_paths = ['/srv/data']\nwritable_paths = ['/home/ann']";

@@ -1,10 +1,12 @@
 //! Arrays from their submission to their results, from a laptop and through Slurm's commands.
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 #[test]
 fn a_table_of_short_tasks_is_repaired_and_fetched_from_a_laptop() {
+    needs!(Git);
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(

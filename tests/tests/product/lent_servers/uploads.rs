@@ -1,9 +1,11 @@
 //! Files from a laptop that nobody can connect to.
 
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 #[test]
 fn every_kind_of_run_gets_its_files() {
+    needs!(Git, Python);
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.laptop.shell("ann");
     let _server = ann.spawn("exec python3 -m http.server 8000");
@@ -27,6 +29,7 @@ fn every_kind_of_run_gets_its_files() {
 
 #[test]
 fn a_python_project_learns_what_it_lacks_and_can_bring_it() {
+    needs!(Git, Python);
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.laptop.shell("ann");
     ann.out(
@@ -76,6 +79,7 @@ fn an_upload_that_breaks_starts_nothing_and_can_be_repeated() {
 
 #[test]
 fn an_uploaded_binary_runs_only_on_nodes_of_its_architecture() {
+    needs!(Git);
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     let other = if cfg!(target_arch = "aarch64") { "x86_64" } else { "aarch64" };
     cluster.join(0, &format!("[attributes]\narch = '{other}'"));

@@ -1,10 +1,12 @@
 //! Limits on what users hold, on their run time and on their live jobs.
 
 use super::with_one_node;
+use headroom_test_support::needs;
 use serde_json::Value;
 
 #[test]
 fn limits_bound_lent_resources_run_time_and_jobs() {
+    needs!(Curl);
     let Some(mut cluster) = with_one_node("", "") else { return };
     cluster.laptop.shell("bob").out("headroom run -n early --queue --wait -c 0.1 -m 16MiB true");
     cluster

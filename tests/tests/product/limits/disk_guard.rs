@@ -1,5 +1,6 @@
 //! The disk guard with the real kernel: a lent writer beside a thread that commits.
 
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Settings, can_run, get, uses_only_cgroup_v2, wait_until};
 use nix::{
     mount::{MntFlags, umount2},
@@ -92,6 +93,7 @@ fn is_throttled(cluster: &Cluster, disk: &Disk) -> bool {
 
 #[test]
 fn a_writer_is_limited_below_the_operators_limit_also_while_owner_or_agent_pause() {
+    needs!(E2fsprogs);
     if !can_run() {
         return;
     }

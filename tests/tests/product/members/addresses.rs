@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Done, Hosts, can_run};
 
 use super::{ip, join, ok, refused, start_allocator};
@@ -24,6 +25,7 @@ fn invitation(hosts: &Hosts, flags: &[&str], address: &str) -> String {
 
 #[test]
 fn the_members_port_moves_until_members_depend_on_it() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -48,6 +50,7 @@ fn the_members_port_moves_until_members_depend_on_it() {
 
 #[test]
 fn invitations_and_members_use_the_advertised_name() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -64,6 +67,7 @@ fn invitations_and_members_use_the_advertised_name() {
 
 #[test]
 fn a_machine_with_only_an_ipv6_address_invites() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

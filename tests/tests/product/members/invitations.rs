@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Json, can_run, wait_until};
 
 use super::{join, ok, refused, start_allocator, task_process};
@@ -12,6 +13,7 @@ fn text(json: &Json) -> &str {
 
 #[test]
 fn an_invitation_admits_several_machines_until_it_is_used_up_or_cancelled() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -45,6 +47,7 @@ fn an_invitation_admits_several_machines_until_it_is_used_up_or_cancelled() {
 
 #[test]
 fn a_node_keeps_what_join_was_told() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -72,6 +75,7 @@ fn a_node_keeps_what_join_was_told() {
 
 #[test]
 fn a_member_that_was_declared_gone_while_it_was_stopped_kills_its_tasks() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

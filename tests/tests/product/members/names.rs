@@ -1,11 +1,13 @@
 //! No command changes the rights of a name, or opens a cluster, without saying so.
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, can_run};
 
 use super::{ok, refused, start_allocator};
 
 #[test]
 fn invitations_and_tokens_keep_the_rights_of_their_name() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -39,6 +41,7 @@ fn invitations_and_tokens_keep_the_rights_of_their_name() {
 
 #[test]
 fn closing_names_all_credentials_and_a_restore_does_not_undo_it() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

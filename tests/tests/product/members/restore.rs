@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use headroom_test_support::needs;
 use headroom_tests::{Allocators, Hosts, Started, Workspace, can_run, program, wait_until};
 
 use super::{ip, join, ok, start_allocator, task_process};
@@ -41,6 +42,7 @@ fn shell(hosts: &Hosts, host: usize, own: &Workspace, script: &str) -> Started {
 
 #[test]
 fn the_documented_commands_restore_a_lost_allocator_on_a_new_machine() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }
@@ -83,6 +85,7 @@ fn owners(directory: &Path) -> Vec<(u32, u32)> {
 
 #[test]
 fn what_root_writes_into_a_state_directory_belongs_to_its_owner() {
+    needs!(Iproute2);
     if !can_run() {
         return;
     }

@@ -1,6 +1,6 @@
 //! Memory runs out while the disk with the agent's state and log takes no writes.
 
-use headroom_test_support::skip;
+use headroom_test_support::{needs, skip};
 use headroom_tests::{Cluster, Daemon, Memory, Settings, Workspace, can_run, wait_until};
 use nix::{
     mount::{MntFlags, umount2},
@@ -46,6 +46,7 @@ impl Drop for Disk {
 
 #[test]
 fn a_kill_waits_for_no_disk_and_the_next_agent_reports_it_as_a_preemption() {
+    needs!(E2fsprogs);
     if !can_run() {
         return;
     }

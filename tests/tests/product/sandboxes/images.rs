@@ -1,7 +1,7 @@
 //! An image on one machine. It is made without tools, so that this also runs on the kernels of `cargo xtask vm`.
 
 use headroom_tests::{Cluster, Settings, can_run};
-use std::{path::Path, process::Command};
+use std::process::Command;
 
 const MAKE: &str = r#"mkdir -p base/bin base/data top/data; cp /bin/busybox base/bin
     touch base/gone base/data/old top/.wh.gone top/data/.wh..wh..opq top/data/new
@@ -16,10 +16,7 @@ fn guaranteed_and_lent_tasks_of_any_user_run_in_an_archive() {
     if !can_run() {
         return;
     }
-    if !Path::new("/bin/busybox").exists() {
-        headroom_test_support::skip!("Debian's package busybox-static is not installed");
-        return;
-    }
+    headroom_test_support::needs!(Busybox);
     let cluster = Cluster::up(&Settings::quick().agent("cpus = 64.0\nreclaim = 'off'\n"));
     let dir = cluster.workspace.path();
     assert!(Command::new("sh").args(["-ec", MAKE]).current_dir(dir).status().unwrap().success());

@@ -2,7 +2,7 @@
 //! jobs.
 
 use super::launches::proxy;
-use headroom_test_support::link_program;
+use headroom_test_support::{link_program, needs};
 use headroom_tests::{Cluster, Done, Started, free_port, program, wait_until};
 use std::{fs, os::unix::process::CommandExt as _, process::Command};
 
@@ -163,6 +163,7 @@ fn a_local_users_job_needs_that_users_grant() {
 
 #[test]
 fn a_token_gets_its_own_user_and_sees_only_its_own_messages() {
+    needs!(Curl);
     let Some(machine) = Machine::start() else { return };
     assert_eq!(machine.spark_runs(&["--", "id", "-un"]).out, "nobody\n");
     let project = "{name: app, services: {web: {x-headroom: {command: sleep 1000}}}}";

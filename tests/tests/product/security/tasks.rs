@@ -2,7 +2,7 @@
 //! common programs run in them all the same.
 
 use super::launches::{offer_of, proxy, resources};
-use headroom_test_support::copy_program;
+use headroom_test_support::{copy_program, needs};
 use headroom_tests::{
     Cluster, Done, MesosFramework, Settings, Started, Workspace, can_run, free_port, wait_for,
 };
@@ -153,6 +153,7 @@ fn whatever_a_token_starts_is_confined() {
 
 #[test]
 fn common_programs_run_in_a_tokens_tasks() {
+    needs!(Curl, Java, Python);
     let Some(cluster) = Cluster::quick() else { return };
     make_token(&cluster);
     let python = PYTHON.replace("NAME", cluster.workspace.cgroups.parent());

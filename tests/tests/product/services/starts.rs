@@ -1,6 +1,7 @@
 //! Services start and stop in the order of their dependencies, and `job run` names what fails.
 
 use super::{Shop, container};
+use headroom_test_support::needs;
 use headroom_tests::{IMAGE, Registry, Settings, wait_until};
 use std::{fs, process::Command};
 
@@ -96,6 +97,7 @@ fn a_private_image_is_pulled_with_the_caller_s_login_and_restarts_without_its_re
 
 #[test]
 fn a_project_starts_despite_a_duplicate_network_and_a_dependent_follows_a_new_image() {
+    needs!(Curl);
     let Some(shop) = Shop::start(Settings::quick()) else { return };
     shop.docker.image_with("db", "ENV VERSION=one");
     leave_two_networks(&shop);

@@ -1,6 +1,7 @@
 //! Who may do what the web UI offers.
 
 use super::ask;
+use headroom_test_support::needs;
 use headroom_tests::{Cluster, Json, Settings, can_run, wait_until};
 use std::{fs, process::Command};
 
@@ -22,6 +23,7 @@ fn token(cluster: &Cluster, name: &str, rights: &[&str]) -> String {
 
 #[test]
 fn only_owners_and_operators_change_something_and_that_is_audited() {
+    needs!(Curl);
     if !can_run() {
         return;
     }

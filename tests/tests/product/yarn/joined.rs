@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use headroom_test_support::needs;
 use headroom_tests::{
     Done, ImageRegistries, Json, LONG, ReferenceCluster, Started, TeamHadoop, succeeded, wait_for,
     wait_until,
@@ -308,6 +309,7 @@ fn what_keeps_node_managers_from_working_is_named() {
 /// This needs no Hadoop.
 #[test]
 fn an_unusable_folder_is_refused() {
+    needs!(Iproute2);
     let Some(cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     let ann = cluster.laptop.shell("ann");
     let up = "headroom yarn up --join conf --image hadoop";

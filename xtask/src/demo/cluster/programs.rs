@@ -1,14 +1,12 @@
 //! The programs that the demo needs: built, installed from PyPI, or named if they are missing.
 
 use super::super::build;
-use crate::{install, suites::java::Spark, workspace};
+use crate::{install, suites::java::Spark, tools, workspace};
 use anyhow::bail;
+use headroom_test_support::Tool;
 use nix::unistd::geteuid;
-use std::{path::PathBuf, process::Command};
+use std::path::PathBuf;
 
-/// Programs, with the Debian packages that bring them.
-const NEEDED: [(&str, &str); 3] =
-    [("cc", "gcc libc6-dev"), ("java", "openjdk-17-jre-headless"), ("python3", "python3-venv")];
 /// MPICH as a Python package, and its Python interface.
 const MPI: &str = "mpich==5.0.2\nmpi4py==4.1.2\n";
 
@@ -48,19 +46,5 @@ fn check() -> anyhow::Result<()> {
             "only root's agents can lend; run it as root: sudo -E env PATH=\"$PATH\" cargo xtask demo cluster"
         );
     }
-    let has_venv = || {
-        let output = Command::new("python3").args(["-c", "import ensurepip, venv"]).output();
-        output.is_ok_and(|output| output.status.success())
-    };
-    let is_missing =
-        |name: &str| workspace::find_program(name).is_none() || (name == "python3" && !has_venv());
-    let missing: Vec<_> = NEEDED
-        .into_iter()
-        .filter(|(name, _)| is_missing(name))
-        .map(|(_, package)| package)
-        .collect();
-    if !missing.is_empty() {
-        bail!("programs are missing; on Debian: apt-get install -y {}", missing.join(" "));
-    }
-    Ok(())
+    tools::require(&[Tool::CCompiler, Tool::Java, Tool::PythonVenv])
 }

@@ -1,5 +1,7 @@
 //! The caches of images and packages are each user's own, are bounded, and go before any task does.
 
+use headroom_test_support::needs;
+
 use super::{with_one_node, without_nodes};
 
 #[test]
@@ -21,6 +23,7 @@ fn each_user_has_a_bounded_cache_of_packages() {
 
 #[test]
 fn caches_go_before_a_task_is_preempted_for_disk_space() {
+    needs!(E2fsprogs);
     let Some((mut cluster, _registries)) = without_nodes() else { return };
     cluster.nodes[0].shell("root").out("truncate -s 2G disk; mkfs.ext4 -q -m 0 disk; mkdir state; mount -o loop,noinit_itable disk state");
     cluster.join(0, "lent_disk_floor_mib = 1000");

@@ -1,5 +1,7 @@
 //! What a task finds in its image: the image's own home and variables, and what its node adds.
 
+use headroom_test_support::needs;
+
 use super::{with_one_node, without_nodes};
 
 #[test]
@@ -74,6 +76,7 @@ fn a_mount_shows_only_what_the_task_would_see_without_its_image() {
 /// The GPU and its driver are imitations.
 #[test]
 fn a_task_with_a_gpu_gets_the_driver_of_its_node() {
+    needs!(CCompiler);
     let Some((mut cluster, _registries)) = without_nodes() else { return };
     cluster.nodes[0].shell("root").out(
         "cc -shared -fPIC -o libnvidia-ml.so.1 /mnt/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile

@@ -1,9 +1,12 @@
 //! The files of a backup.
 
+use headroom_test_support::needs;
+
 use super::{await_metric, store_result, with_one_node};
 
 #[test]
 fn a_backup_finds_verifies_and_repairs_its_files() {
+    needs!(Curl);
     let Some(mut cluster) = with_one_node("", "") else { return };
     store_result(&cluster, "first");
     store_result(&cluster, "second");

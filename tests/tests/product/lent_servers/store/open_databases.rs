@@ -1,6 +1,7 @@
 //! SQLite databases and a log stay open in the checkpoint directory, and their node is destroyed.
 
 use super::{use_bucket, with_one_node, with_seaweedfs};
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 const LEDGER: &str = include_str!("../files/ledger.py");
@@ -38,6 +39,7 @@ fn lose_the_node(cluster: &mut ReferenceCluster, losses: usize) {
 
 #[test]
 fn open_databases_and_a_log_outlive_their_node() {
+    needs!(Python);
     let Some(mut cluster) = with_one_node("", "") else { return };
     lose_the_node(&mut cluster, 1);
 }

@@ -3,6 +3,7 @@
 use super::{
     await_metric, bucket_for_curl, store_result, use_bucket, with_one_node, with_seaweedfs,
 };
+use headroom_test_support::needs;
 use headroom_tests::{ReferenceCluster, Started};
 
 const COPY: &str = "headroom --address 127.0.0.1:6060";
@@ -31,6 +32,7 @@ fn wait_with_checkpoint(cluster: &ReferenceCluster) {
 
 #[test]
 fn an_empty_or_shared_directory_is_refused_and_costs_no_checkpoint() {
+    needs!(Curl);
     let Some(mut cluster) = with_one_node("", "") else { return };
     store_result(&cluster, "done");
     wait_with_checkpoint(&cluster);

@@ -1,10 +1,12 @@
 //! A user's part of the store.
 
 use super::{await_metric, with_one_node};
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 #[test]
 fn small_results_count_little_and_full_ones_stop_no_checkpoint() {
+    needs!(Curl);
     let Some(mut cluster) = with_one_node("", "") else { return };
     cluster.allocator_settings = "store_user_mib = 1".into();
     cluster.start_allocator();
