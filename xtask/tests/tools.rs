@@ -82,3 +82,11 @@ fn a_tool_is_missing_unless_the_machine_has_all_its_programs() {
     }
     assert!(!directory.add(Tool::Redis).unwrap() && !runs("redis-cli"));
 }
+
+#[test]
+fn a_dynamically_linked_busybox_does_not_count() {
+    let dir = tempfile::tempdir().unwrap();
+    let installed = [("/bin/busybox", env::current_exe().unwrap())];
+    let directory = ToolDirectory::create(dir.path(), &installed).unwrap();
+    assert!(!directory.add(Tool::Busybox).unwrap());
+}

@@ -107,19 +107,20 @@ impl ToolDirectory {
     /// # Errors
     /// The directory cannot be written.
     pub fn add(&self, tool: Tool) -> io::Result<bool> {
-        let has_program = |program: &str| self.0.join(INSTALLED).join(name(program)).exists();
-        if !tool.is_installed_with(has_program) {
+        let find = |program: &str| self.0.join(INSTALLED).join(name(program)).canonicalize().ok();
+        if !tool.is_installed_with(find) {
             return Ok(false);
         }
-        for program in all_programs(tool).filter(|program| has_program(program)) {
-            self.add_program(name(program))?;
+        for program in all_programs(tool) {
+            if let Some(file) = find(program) {
+                self.add_program(name(program), file)?;
+            }
         }
         Ok(true)
     }
 
-    fn add_program(&self, name: &str) -> io::Result<()> {
+    fn add_program(&self, name: &str, mut file: PathBuf) -> io::Result<()> {
         let link = self.remove_stub(name.as_ref())?;
-        let mut file = self.0.join(INSTALLED).join(name).canonicalize()?;
         // The test runner has moved a system directory below this one. Python and GCC look for their libraries
         // relative to their own file, so a link into that directory would not work.
         if let Some(file_name) = file.strip_prefix(&self.0).ok().and_then(Path::file_name) {

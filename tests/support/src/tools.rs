@@ -7,6 +7,7 @@ use std::{
     process::Command,
 };
 
+use Condition::{FileExists, PythonImports, StaticallyLinked};
 use Installation::{ForSuites, OnRequest, WithTests};
 
 /// Every Debian has these programs, so tests use them without a declaration.
@@ -42,12 +43,20 @@ pub struct Definition {
     pub installation: Installation,
     /// Empty if Debian lacks the tool.
     pub debian_packages: &'static [&'static str],
-    /// Names, or absolute paths.
+    /// A program that tasks run has an absolute path, because they cannot run a copy in another user's home.
     pub programs: &'static [&'static str],
     /// Programs that the tool starts if the machine has them.
     pub optional_programs: &'static [&'static str],
-    files: &'static [&'static str],
-    python_module: Option<&'static str>,
+    condition: Option<Condition>,
+}
+
+/// What must hold besides that the programs exist.
+#[derive(Clone, Copy, Debug)]
+enum Condition {
+    FileExists(&'static str),
+    PythonImports(&'static str),
+    /// The programs run in images that have no libraries.
+    StaticallyLinked,
 }
 
 const fn tool(
@@ -55,14 +64,7 @@ const fn tool(
     debian_packages: &'static [&'static str],
     programs: &'static [&'static str],
 ) -> Definition {
-    Definition {
-        installation,
-        debian_packages,
-        programs,
-        optional_programs: &[],
-        files: &[],
-        python_module: None,
-    }
+    Definition { installation, debian_packages, programs, optional_programs: &[], condition: None }
 }
 
 macro_rules! tools {
@@ -82,24 +84,30 @@ macro_rules! tools {
 }
 
 tools! {
-    Busybox = tool(WithTests, &["busybox-static"], &["/bin/busybox"]);
     CCompiler = Definition {
         optional_programs: &["as", "gcc", "ld"],
         ..tool(WithTests, &["gcc", "libc6-dev"], &["cc"])
     };
-    Curl = tool(WithTests, &["curl"], &["curl"]);
+    Curl = tool(WithTests, &["curl"], &["/usr/bin/curl"]);
     E2fsprogs = tool(WithTests, &["e2fsprogs"], &["mkfs.ext4"]);
     Git = tool(WithTests, &["git"], &["git"]);
-    Iproute2 = Definition { optional_programs: &["ss"], ..tool(WithTests, &["iproute2"], &["ip", "tc"]) };
+    Iproute2 = Definition {
+        optional_programs: &["ss"],
+        ..tool(WithTests, &["iproute2"], &["ip", "tc"])
+    };
     Procps = tool(WithTests, &["procps"], &["free", "kill", "pgrep", "pkill", "ps"]);
-    // Tasks of other users cannot run a Python in the home of whoever runs the tests.
     Python = tool(WithTests, &["python3"], &["/usr/bin/python3"]);
     TimeZones = Definition {
-        files: &["/usr/share/zoneinfo/Europe/Berlin"],
+        condition: Some(FileExists("/usr/share/zoneinfo/Europe/Berlin")),
         ..tool(WithTests, &["tzdata"], &[])
     };
     Xz = tool(WithTests, &["xz-utils"], &["xz"]);
 
+    // Its package conflicts with the dynamically linked `busybox` that many servers have.
+    Busybox = Definition {
+        condition: Some(StaticallyLinked),
+        ..tool(OnRequest, &["busybox-static"], &["/bin/busybox"])
+    };
     Docker = Definition {
         optional_programs: &["apparmor_parser", "docker-init", "docker-proxy", "iptables", "modprobe"],
         ..tool(
@@ -114,7 +122,10 @@ tools! {
     Redis = tool(OnRequest, &["redis-server"], &["redis-cli", "redis-server"]);
     Skopeo = tool(OnRequest, &["skopeo"], &["skopeo"]);
     Umoci = tool(OnRequest, &["umoci"], &["umoci"]);
-    ZooKeeper = Definition { files: &[ZOOKEEPER_JAR], ..tool(OnRequest, &["zookeeper"], &[]) };
+    ZooKeeper = Definition {
+        condition: Some(FileExists(ZOOKEEPER_JAR)),
+        ..tool(OnRequest, &["zookeeper"], &[])
+    };
 
     Apt = tool(ForSuites, &["apt"], &["apt-get", "dpkg-deb"]);
     Chromium = tool(ForSuites, &["chromium"], &["chromium"]);
@@ -129,7 +140,7 @@ tools! {
     Node = tool(ForSuites, &["npm"], &["node", "npm"]);
     PythonHeaders = tool(ForSuites, &["python3-dev"], &["/usr/bin/python3-config"]);
     PythonVenv = Definition {
-        python_module: Some("ensurepip"),
+        condition: Some(PythonImports("ensurepip")),
         ..tool(ForSuites, &["python3-venv"], &[])
     };
     QemuArm = tool(ForSuites, &["qemu-system-arm"], &["qemu-system-aarch64"]);
@@ -149,14 +160,23 @@ impl Tool {
 
     #[must_use]
     pub fn is_installed(self) -> bool {
-        self.is_installed_with(|program| find_program(program).is_some())
+        self.is_installed_with(find_program)
     }
 
-    pub(crate) fn is_installed_with(self, has_program: impl Fn(&str) -> bool) -> bool {
+    pub(crate) fn is_installed_with(self, find: impl Fn(&str) -> Option<PathBuf>) -> bool {
         let definition = self.definition();
-        definition.programs.iter().all(|program| has_program(program))
-            && definition.files.iter().all(|file| Path::new(file).exists())
-            && definition.python_module.is_none_or(python_can_import)
+        let files = definition.programs.iter().map(|program| find(program));
+        let Some(files) = files.collect::<Option<Vec<_>>>() else { return false };
+        match definition.condition {
+            None => true,
+            Some(FileExists(path)) => Path::new(path).exists(),
+            Some(PythonImports(module)) => {
+                succeeds(Command::new("/usr/bin/python3").args(["-c", &format!("import {module}")]))
+            }
+            Some(StaticallyLinked) => {
+                !files.iter().any(|file| succeeds(Command::new("ldd").arg(file)))
+            }
+        }
     }
 }
 
@@ -177,8 +197,6 @@ pub fn find_program(program: &str) -> Option<PathBuf> {
     dirs.map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
-fn python_can_import(module: &str) -> bool {
-    let output =
-        Command::new("/usr/bin/python3").args(["-c", &format!("import {module}")]).output();
-    output.is_ok_and(|output| output.status.success())
+fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
 }

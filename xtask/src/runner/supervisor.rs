@@ -25,6 +25,7 @@ use nix::{
         prctl::{set_child_subreaper, set_pdeathsig},
         resource::{UsageWho, getrusage},
         signal::{SigHandler, SigSet, Signal, kill, signal},
+        stat::{Mode, umask},
         time::TimeValLike as _,
         wait::{WaitPidFlag, WaitStatus, waitpid},
     },
@@ -54,6 +55,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     set_pdeathsig(Signal::SIGTERM)?;
     set_child_subreaper(true)?;
     setsid()?;
+    // Tasks of other users run the programs in the test's directory of tools.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
     let mut command = Command::new(&arguments.program);
     command.args(&arguments.arguments).stdout(io::stderr());
     let tool_check = if missing_privilege().is_none() {

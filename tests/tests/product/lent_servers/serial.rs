@@ -1,6 +1,6 @@
 //! The whole path on a node with untouched settings. The runner lets nothing run beside a module of this name.
 
-use headroom_test_support::skip;
+use headroom_test_support::{needs, skip};
 use headroom_tests::{LONG, Program, ReferenceCluster};
 
 /// Grows until 3 % of the memory are available. If the kernel has to kill, it takes this process.
@@ -35,6 +35,7 @@ fn a_lent_job_gives_its_memory_to_an_owner_resumes_and_is_fetched() {
     if std::env::var_os("HEADROOM_TEST_FILL_MEMORY").is_none() {
         return skip!("it fills all memory; set HEADROOM_TEST_FILL_MEMORY=1");
     }
+    needs!(Python);
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     cluster.has_default_nodes = true;
     cluster.join(0, "");
