@@ -45,10 +45,7 @@ impl ImageRegistries {
             ));
         }
         // Only to push. The laptop reaches none of the other registries.
-        cluster
-            .laptop
-            .shell("root")
-            .out("ip rule add ipproto tcp priority 1 dport 5000 lookup main");
+        cluster.laptop.shell("root").out("ip rule add ipproto 6 priority 1 dport 5000 lookup main");
         let login = serde_json::json!({"auths": {
             "allocator:5001": {"auth": AUTH},
             "https://index.docker.io/v1/": {"auth": AUTH},

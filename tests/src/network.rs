@@ -128,7 +128,8 @@ impl Network {
 
     /// Lets a host send TCP packets only to `port` of the others, so that nobody can connect to it.
     pub(crate) fn allow_only_port(&self, host: usize, port: u16) {
-        let tcp = ["rule", "add", "ipproto", "tcp", "priority"];
+        // A minimal Debian lacks /etc/protocols, which has the name of this number.
+        let tcp = ["rule", "add", "ipproto", "6", "priority"];
         self.ip_on(
             host,
             &[&tcp[..], &["1", "dport", &port.to_string(), "lookup", "main"]].concat(),

@@ -283,7 +283,7 @@ fn what_keeps_node_managers_from_working_is_named() {
     let flags = "--image no-java.tar --archive /mnt/hadoop/java";
     let firewall = |action: &str| {
         for node in &cluster.nodes {
-            node.shell("root").out(&format!("ip rule {action} ipproto tcp dport 8031 prohibit"));
+            node.shell("root").out(&format!("ip rule {action} ipproto 6 dport 8031 prohibit"));
         }
     };
     firewall("add");

@@ -7,7 +7,7 @@ const PRIVATE: &str = "http://allocator:5001/team/private";
 const EXPIRE: &str = "cp users valid; sed -i 's/^[^:]*/other/' users";
 
 fn cut_off_from_registries(cluster: &ReferenceCluster, node: usize) {
-    cluster.nodes[node].shell("root").out("ip rule add ipproto tcp dport 5000-5004 unreachable");
+    cluster.nodes[node].shell("root").out("ip rule add ipproto 6 dport 5000-5004 unreachable");
 }
 
 #[test]
