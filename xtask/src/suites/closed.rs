@@ -13,12 +13,12 @@ const TESTS: &str = "closed_clients";
 const JAVA: [(&str, &str); 3] = [("spark", "spark_"), ("spark4", "spark_"), ("flink", "flink_")];
 
 pub(super) fn run() -> Result<()> {
-    mesos::with_clients(|clients| run_part("mesos_", &[(mesos::CLIENTS, clients)]))?;
+    run_part("mesos_", &[mesos::install_clients()?])?;
     for (programs, filter) in JAVA {
         run_part(filter, &java::install(programs)?)?;
     }
-    ml::with_libraries(|libraries| run_part("ml_", &[(ml::LIBRARIES, libraries)]))?;
-    yarn::with_hadoop(|variables| run_part("yarn_", variables))
+    run_part("ml_", &[ml::install_libraries()?])?;
+    run_part("yarn_", &[yarn::hadoop_dir()])
 }
 
 fn run_part(filter: &str, variables: &[(&str, PathBuf)]) -> Result<()> {

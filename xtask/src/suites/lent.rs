@@ -50,12 +50,13 @@ pub(super) fn run() -> Result<()> {
         install::once(&workspace::target().join("scikit-learn"), SCIKIT_LEARN, |dir| {
             install::step(&mut install::venv(dir)?(&["install", SCIKIT_LEARN]))
         })?;
-    mesos::with_clients(|clients| run("mesos_", &[(mesos::CLIENTS, clients)]))?;
+    run("mesos_", &[mesos::install_clients()?])?;
     let mut spark = java::install("spark")?;
     spark.push(("HEADROOM_LIBMESOS_DIR", workspace::target().join("debug")));
     run("spark_", &spark)?;
-    ml::with_libraries(|libraries| run("gangs_", &[(ml::LIBRARIES, libraries)]))?;
-    ml::with_libraries(|libraries| run("training_", &[(ml::LIBRARIES, libraries)]))?;
-    yarn::with_hadoop(|variables| run("yarn_", variables))?;
+    let libraries = [ml::install_libraries()?];
+    run("gangs_", &libraries)?;
+    run("training_", &libraries)?;
+    run("yarn_", &[yarn::hadoop_dir()])?;
     run("sweep_", &[("HEADROOM_SCIKIT_LEARN", scikit_learn)])
 }

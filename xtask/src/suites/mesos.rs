@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Says where the libraries are.
-pub(crate) const CLIENTS: &str = "HEADROOM_MESOS_CLIENTS";
+const CLIENTS: &str = "HEADROOM_MESOS_CLIENTS";
 /// Says how many leading allocators are killed.
 pub(crate) const HA_KILLS: &str = "HEADROOM_HA_KILLS";
 /// The tests with jobs that must survive dead leaders.
@@ -41,39 +41,31 @@ require github.com/pquerna/ffjson v0.0.0-20190930134022-aa0246cd15f7
 const GO_PROGRAMS: [&str; 2] = ["example-scheduler", "example-executor"];
 
 pub(super) fn run() -> Result<()> {
-    with_clients(|clients| {
-        for name in ["mesos_clients", JOBS] {
-            ignored_tests::run(name, "", 2, &[(CLIENTS, clients.clone())])?;
-        }
-        Ok(())
-    })
+    let variables = [install_clients()?];
+    for name in ["mesos_clients", JOBS] {
+        ignored_tests::run(name, "", 2, &variables)?;
+    }
+    Ok(())
 }
 
 /// Kills leading allocators while a framework with pymesos works.
 pub(super) fn run_jobs(kills: &str) -> Result<()> {
-    with_clients(|clients| {
-        ignored_tests::run(JOBS, "", 1, &[(CLIENTS, clients), (HA_KILLS, kills.into())])
-    })
+    ignored_tests::run(JOBS, "", 1, &[install_clients()?, (HA_KILLS, kills.into())])
 }
 
-pub(crate) fn with_clients(run: impl FnOnce(PathBuf) -> Result<()>) -> Result<()> {
+/// Installs the libraries, unless the same versions are installed. Returns the variable that leads tests to them.
+pub(super) fn install_clients() -> Result<(&'static str, PathBuf)> {
     let clients = workspace::target().join("mesos-clients");
-    install(&clients)?;
-    run(clients)
-}
-
-/// Installs the libraries, unless the same versions are installed.
-fn install(clients: &Path) -> Result<()> {
     let versions = [&BUILD_TOOLS[..], &[HTTP_PARSER], &PYTHON_CLIENTS, &[NODE_CLIENT, GO_MODULES]];
     let versions = versions.concat();
-    install::once(clients, &versions.join("\n"), |clients| {
+    install::once(&clients, &versions.join("\n"), |clients| {
         install_python_clients(clients)?;
         let mut npm = Command::new("npm");
         npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]).arg(clients);
         step(npm.arg(NODE_CLIENT))?;
         build_go_examples(clients)
     })?;
-    Ok(())
+    Ok((CLIENTS, clients))
 }
 
 fn install_python_clients(clients: &Path) -> Result<()> {

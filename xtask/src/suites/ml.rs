@@ -20,19 +20,19 @@ const PACKAGES: &[&str] = &[
 const TORCH_PACKAGE: &str = "torch==2.15.0";
 
 /// Says where the libraries are.
-pub(crate) const LIBRARIES: &str = "HEADROOM_ML";
+const LIBRARIES: &str = "HEADROOM_ML";
 
 pub(super) fn run() -> Result<()> {
-    with_libraries(|installed| ignored_tests::run("ml", "", 2, &[(LIBRARIES, installed)]))
+    ignored_tests::run("ml", "", 2, &[install_libraries()?])
 }
 
-/// Installs the libraries for tests that need them.
-pub(crate) fn with_libraries(run: impl FnOnce(PathBuf) -> Result<()>) -> Result<()> {
+/// Returns the variable that leads tests to them.
+pub(super) fn install_libraries() -> Result<(&'static str, PathBuf)> {
     let torch = env::var(TORCH).is_ok_and(|value| value == "1").then_some(TORCH_PACKAGE);
     let packages = [PACKAGES, torch.as_slice()].concat();
     let dir = workspace::target().join("ml");
     let installed = install::once(&dir, &packages.join("\n"), |dir| {
         install::step(install::venv(dir)?(&["install"]).args(&packages))
     })?;
-    run(installed)
+    Ok((LIBRARIES, installed))
 }

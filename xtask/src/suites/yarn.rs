@@ -14,17 +14,15 @@ use crate::{ignored_tests, install, runner::Options, workspace};
 const INSTALL_SCRIPT: &str = include_str!("../../../tests/hadoop/install.sh");
 
 pub(super) fn run() -> Result<()> {
-    with_hadoop(|variables| {
-        // One test runs Spark on YARN.
-        let variables = &[variables, &java::install("spark")?, &[install_team_hadoop()?]].concat();
-        for (name, filter) in [("yarn", ""), ("docs", "hadoop")] {
-            // A download and several JVMs at once only slow each other down.
-            let options =
-                Options { jobs: Some(1), has_host_network: true, ..Options::long(variables) };
-            ignored_tests::run_with(name, filter, &options)?;
-        }
-        Ok(())
-    })
+    // One test runs Spark on YARN.
+    let variables =
+        &[&[hadoop_dir()][..], &java::install("spark")?, &[install_team_hadoop()?]].concat();
+    for (name, filter) in [("yarn", ""), ("docs", "hadoop")] {
+        // A download and several JVMs at once only slow each other down.
+        let options = Options { jobs: Some(1), has_host_network: true, ..Options::long(variables) };
+        ignored_tests::run_with(name, filter, &options)?;
+    }
+    Ok(())
 }
 
 /// Returns the variable that leads `TeamHadoop` to it.
@@ -35,7 +33,7 @@ pub(crate) fn install_team_hadoop() -> Result<(&'static str, PathBuf)> {
     Ok(("HEADROOM_TEAM_HADOOP", dir))
 }
 
-/// The variables say where the tests keep Hadoop.
-pub(crate) fn with_hadoop(run: impl FnOnce(&[(&str, PathBuf)]) -> Result<()>) -> Result<()> {
-    run(&[("HEADROOM_YARN_DIR", workspace::target().join("yarn"))])
+/// The variable that says where the tests keep Hadoop.
+pub(super) fn hadoop_dir() -> (&'static str, PathBuf) {
+    ("HEADROOM_YARN_DIR", workspace::target().join("yarn"))
 }
