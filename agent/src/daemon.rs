@@ -314,6 +314,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         start_thread("headroom-web", move || http::run(listener, router, shut))?;
     }
     let link = Link {
+        lease_terms: None,
         uploads: Uploads {
             layout: config.layout(),
             helpers,

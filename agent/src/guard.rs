@@ -113,6 +113,12 @@ impl Guard {
         Learned { disks: self.disks.save(now), cache: self.cache.save(now) }
     }
 
+    /// A hard limit that the operator has put on the lent parent.
+    #[must_use]
+    pub fn max_lent_memory_bytes(&self) -> Option<u64> {
+        self.parents.iter().filter_map(|parent| parent.operators_memory_limit_bytes()).min()
+    }
+
     /// The setting `lent_max_cpus`.
     #[must_use]
     pub const fn max_lent_cpus(&self) -> Option<f64> {

@@ -28,18 +28,18 @@ use crate::{
     },
     meter,
     runtime::{
-        containers::{Layout, docker},
+        containers::{Layout, docker, time_file::since_boot},
         peers,
     },
     state::identity::IdentityFile,
     tasks::{self, gpus, order_journal::OrderJournal},
 };
 use headroom_agent_core::{
-    link::{LinkSession, OldEpoch, Outage},
+    link::{LeaseTerms, LinkSession, OldEpoch, Outage},
     owner_ports,
     tasks::Input,
 };
-use headroom_allocator_core::ports::LENT_PORTS;
+use headroom_allocator_core::{ports::LENT_PORTS, time::millis};
 use headroom_client::discovery::root_cause;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES, MAX_OWNER_PORT_RANGES,
@@ -57,7 +57,7 @@ use std::{
 use thiserror::Error;
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{interval, sleep, timeout},
+    time::{interval, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -173,6 +173,8 @@ pub struct Link {
     pub(crate) deletions: mpsc::Sender<String>,
     /// As in `NodeReport`.
     pub(crate) lends_gpus: bool,
+    /// Those of the last welcome. `None`: that allocator answers no heartbeats.
+    pub(crate) lease_terms: Option<LeaseTerms>,
     /// What the agent's pages say of the link.
     pub registration: watch::Sender<Registration>,
 }
@@ -279,8 +281,10 @@ impl Link {
         self.reports.mark_unchanged();
         self.lending.mark_unchanged();
         let mut membership_check = interval(MEMBERSHIP_CHECK);
+        let mut next_heartbeat = Instant::now();
         loop {
             let is_welcome = self.session.is_welcome();
+            let heartbeat_interval = self.lease_terms.map(LeaseTerms::heartbeat_interval);
             let done = tokio::select! {
                 message = down.message() => match message {
                     Ok(Some(wire::AllocatorMessage { message: Some(message) })) => {
@@ -313,6 +317,12 @@ impl Link {
                 Ok(()) = self.lending.changed(), if is_welcome => {
                     let change = self.lending.borrow_and_update().clone();
                     change.map_or(Ok(()), |change| send(&up, Up::Lending(change)))
+                }
+                () = sleep_until(next_heartbeat.into()), if is_welcome && heartbeat_interval.is_some() => {
+                    next_heartbeat = Instant::now() + heartbeat_interval.unwrap_or_default();
+                    // If the queue is full, the next one goes.
+                    let _ = send(&up, Up::Heartbeat(wire::AgentHeartbeat { sent_ms: millis(since_boot()) }));
+                    Ok(())
                 }
                 _ = membership_check.tick() => match self.members.is_outdated() {
                     true => return LinkError::MembershipChanged,
@@ -358,6 +368,12 @@ impl Link {
     ) -> Result<(), LinkError> {
         match message {
             Down::Welcome(welcome) => self.welcome(&welcome),
+            Down::Heartbeat(wire::AgentHeartbeat { sent_ms }) => match self.lease_terms {
+                Some(terms) => {
+                    self.order(tasks::Message::Lease(terms.expiry(Duration::from_millis(sent_ms))))
+                }
+                None => Ok(()),
+            },
             Down::Refused(refused) => {
                 if refused.ends_tasks && self.session.obeys(refused.epoch) {
                     self.order(tasks::Message::Input(Input::EndAll))?;
@@ -480,6 +496,8 @@ impl Link {
             self.identity.store(self.session.identity());
         }
         self.registration.send_replace(Registration::Registered);
+        let agent_timeout = Duration::from_millis(welcome.agent_timeout_ms);
+        self.lease_terms = (!agent_timeout.is_zero()).then_some(LeaseTerms { agent_timeout });
         self.closed.set(welcome.is_closed || self.members.allocators().trust().is_some());
         let (epoch, attempts) = (welcome.epoch, self.session.attempts());
         info!(

@@ -23,6 +23,7 @@ pub mod order_journal;
 mod preemption;
 mod recovery;
 mod reports;
+mod shared_times;
 mod start_log;
 mod state_files;
 mod view;
@@ -195,6 +196,7 @@ impl TaskManager {
             events,
             event_queue,
         };
+        manager.prepare_shared_times();
         manager.limit_lent_pids(config.lent_pids_limit);
         manager.take_over(config.recover)?;
         Ok(manager)
@@ -230,6 +232,7 @@ impl TaskManager {
                 _ = tick.tick() => {
                     self.apply(Input::Tick);
                     self.weigh();
+                    self.note_full_disk();
                     self.log_running_batches();
                     self.remove_forgotten();
                     // After a slow one, the orders come first.
@@ -257,6 +260,7 @@ impl TaskManager {
             }
             Message::Executor(call) => self.executor_calls(*call),
             Message::Warn(handle) => self.warn(handle),
+            Message::Lease(expiry) => self.renew_lease(expiry),
             Message::Lending(lending) => self.obey_owner(lending),
             Message::Checkpointed { framework, task } => {
                 let saved = self

@@ -203,14 +203,6 @@ async fn shown_tasks(target: &Target, client: &Client) -> Result<Vec<TaskRecord>
     {
         tasks.extend(page);
     }
-    let wanted = (tasks.len() + target.job.memory_kills as usize).min(MAX_FAILED);
-    let mut pages = TaskPages::new(target.selector(), &[JobState::Succeeded]);
-    while target.task.is_none()
-        && tasks.len() < wanted
-        && let Some(page) = pages.next(client).await?
-    {
-        tasks.extend(page.into_iter().filter(summary::has_memory_kill));
-    }
     tasks.truncate(MAX_FAILED);
     Ok(tasks)
 }

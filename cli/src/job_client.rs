@@ -34,19 +34,23 @@ pub(crate) fn of_framework(framework_id: &str) -> JobSelector {
 }
 
 /// A job, or one of its tasks.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Target {
     pub(crate) job: JobRecord,
     /// The task that was named, or else the job's only one.
     pub(crate) task: Option<TaskRecord>,
     pub(crate) is_task: bool,
+    /// As in `GetJobResponse`.
+    pub(crate) failed_dependency: String,
     /// Only if the specification was asked for.
     pub(crate) statistics: Option<Box<headroom_proto::v1::TaskStatistics>>,
 }
 
 impl From<GetJobResponse> for Target {
-    fn from(GetJobResponse { job, task, is_task, statistics, .. }: GetJobResponse) -> Self {
-        Self { job: job.unwrap_or_default(), task, is_task, statistics }
+    fn from(
+        GetJobResponse { job, task, is_task, statistics, failed_dependency, .. }: GetJobResponse,
+    ) -> Self {
+        Self { job: job.unwrap_or_default(), task, is_task, failed_dependency, statistics }
     }
 }
 
@@ -63,6 +67,11 @@ impl Target {
 
     pub(crate) fn name(&self) -> &str {
         self.named_task().map_or(&self.job.name, |task| &task.task_id)
+    }
+
+    /// Whether nothing happens to it any more, unless somebody retries a job.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.state().is_final() || !self.failed_dependency.is_empty()
     }
 
     pub(crate) fn state(&self) -> JobState {

@@ -2,30 +2,23 @@
 
 use std::borrow::Cow;
 
-use headroom_agent::runtime::containers::OVER_REQUEST;
 use headroom_client::exit_code;
-use headroom_jobs::sizing::OUTGROWN;
-use headroom_proto::v1::{FailureCause, Reason, TaskAttempt, TaskState, TaskStatus};
+use headroom_proto::v1::{ExitCause, Reason, TaskAttempt, TaskState, TaskStatus, Verdict};
 use nix::sys::signal::Signal;
 
 use crate::{exit, state};
 
-/// The next step after a task without a size has grown as far as it can.
-const LESS_MEMORY: &str =
-    "check it for a leak; `headroom lending` and `headroom limit list` show what it can get";
-/// The next step after the kernel has killed something for memory.
-const MORE_MEMORY: &str = "ask for more with --memory, or allow more with --limit-memory";
-
 /// The next steps that name a command's own flags.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hints {
-    pub(crate) more_memory: &'static str,
+    /// In place of the allocator's advice.
+    pub(crate) more_memory: Option<&'static str>,
     pub(crate) standard_input: &'static str,
 }
 
 impl Hints {
     pub(crate) const OF_RUN: Self =
-        Self { more_memory: MORE_MEMORY, standard_input: "--stdin or -i passes it on" };
+        Self { more_memory: None, standard_input: "--stdin or -i passes it on" };
 }
 
 /// The end of a run.
@@ -78,220 +71,121 @@ impl RunOutcome {
     }
 }
 
-/// As [`of`]. `None`: the attempt is still active.
+/// Renders the verdict on an attempt. `we_asked`: this command has killed it. `None`: the attempt is still active.
 pub(crate) fn of_attempt(attempt: &TaskAttempt, we_asked: bool) -> Option<RunOutcome> {
-    let mut status = attempt.terminal_status()?;
-    status.container.get_or_insert_default().cause = attempt.cause;
-    Some(of(&status, we_asked))
+    let code = exit_code::of(&attempt.terminal_status()?, we_asked);
+    let message = match (attempt.verdict(), attempt.exit_cause()) {
+        (Verdict::Succeeded, _) | (_, ExitCause::ExitCode) => None,
+        (Verdict::Cancelled, _) if we_asked => None,
+        (_, ExitCause::Signal) => {
+            let signal = attempt.signal.and_then(|signal| Signal::try_from(signal).ok());
+            Some(format!("{} {}", attempt.description, signal.map_or("", Signal::as_str)))
+        }
+        _ => Some(attempt.description.clone()),
+    };
+    let hint = (!attempt.advice.is_empty()).then(|| attempt.advice.clone().into());
+    Some(RunOutcome { code, message: message.filter(|it| !it.is_empty()), hint })
 }
 
-/// The rank that a message names, and what follows it, if that rank has called `MPI_Abort`.
-pub(crate) fn abort_of(message: &str) -> Option<(u32, &str)> {
-    let (rank, rest) = message.strip_prefix("rank ")?.split_once(' ')?;
-    Some((rank.parse().ok()?, rest)).filter(|_| rest.starts_with("called MPI_Abort"))
-}
-
-/// Older agents name the cause only in their message.
-fn has_exceeded_disk(status: &TaskStatus) -> bool {
-    status.container.as_ref().is_some_and(|it| it.cause() == FailureCause::DiskLimit)
-        || status.message.starts_with(OVER_REQUEST)
-}
-
-/// Converts the task's last status to the end of the run. `we_asked`: whether this run killed the
-/// task.
-pub(crate) fn of(status: &TaskStatus, we_asked: bool) -> RunOutcome {
-    let ending = of_main_process(status, we_asked);
-    let kills = status.container.as_ref().map_or(0, |container| container.memory_kills);
-    if kills == 0 || ending.message.is_some() {
-        return ending;
+/// For a task of a framework that is no job, which has no verdict.
+pub(crate) fn of_status(status: &TaskStatus) -> RunOutcome {
+    let code = exit_code::of(status, false);
+    if status.state() == TaskState::Finished
+        || status.reason() == Reason::CommandFailed && status.exit_code > Some(0)
+    {
+        return RunOutcome::quiet(code);
     }
-    // The main process may not even know that its results are incomplete.
-    let processes = if kills == 1 { "one of its processes" } else { "some of its processes" };
-    let message = format!("the kernel killed {processes} for lack of memory");
-    RunOutcome { message: Some(message), hint: Some(MORE_MEMORY.into()), ..ending }
+    let mut message = state::state_word(status.state);
+    for detail in [state::reason_text(status.reason()), &status.message] {
+        if !detail.is_empty() {
+            message += &format!(": {detail}");
+        }
+    }
+    RunOutcome::said(code, message)
 }
 
-fn of_main_process(status: &TaskStatus, we_asked: bool) -> RunOutcome {
-    let (code, reason) = (exit_code::of(status, we_asked), status.reason());
-    let said = |message: String| RunOutcome::said(code, message);
-    match (status.state(), reason, status.signal.filter(|signal| *signal > 0)) {
-        (_, Reason::MemoryLimit, _) => {
-            let message = match status.message.as_str() {
-                "" => "the kernel killed it for passing its memory limit",
-                message => message,
-            };
-            let hint = if message.starts_with(OUTGROWN) { LESS_MEMORY } else { MORE_MEMORY };
-            RunOutcome { hint: Some(hint.into()), ..said(format!("out of memory: {message}")) }
-        }
-        (TaskState::Failed, ..) if has_exceeded_disk(status) => RunOutcome {
-            hint: Some("ask for more with --disk".into()),
-            ..said(status.message.clone())
-        },
-        (_, Reason::MaxCompletionTime, _) => RunOutcome {
-            hint: Some(
-                "without --max-time, an operator's limit applies: `headroom limit list` shows it"
-                    .into(),
-            ),
-            ..said("killed: it ran for longer than its --max-time".into())
-        },
-        (_, Reason::LaunchFailed, _) if code != exit::RUN_FAILED || status.exit_code.is_some() => {
-            RunOutcome { hint: shell_hint(&status.message), ..said(status.message.clone()) }
-        }
-        (TaskState::Failed, ..) if abort_of(&status.message).is_some() => {
-            said(status.message.clone())
-        }
-        (TaskState::Finished, ..) => RunOutcome::quiet(code),
-        (TaskState::Failed, _, None) if status.exit_code.is_some_and(|code| code != 0) => {
-            RunOutcome::quiet(code)
-        }
-        (TaskState::Failed, _, Some(signal)) => {
-            let name = Signal::try_from(signal).map_or("", Signal::as_str);
-            let is_alarm = signal == Signal::SIGALRM as i32;
-            RunOutcome {
-                hint: is_alarm.then(|| "a Slurm job dies by this signal at its --time".into()),
-                ..said(format!("killed by signal {signal} {name}"))
+impl Hints {
+    /// The next step that only the command knows, which has started `program`.
+    pub(crate) fn after(self, attempt: &TaskAttempt, program: &str) -> Option<Cow<'static, str>> {
+        match attempt.exit_cause() {
+            ExitCause::MemoryLimit => self.more_memory.map(Into::into),
+            ExitCause::CannotStart if attempt.exit_code.is_none() => None,
+            ExitCause::CannotStart if program.contains(' ') => {
+                Some("for a line of shell, use sh -c '...'".into())
             }
+            ExitCause::CannotStart if program.contains(':') => {
+                Some(format!("if that is an image, use --image {program} -- COMMAND").into())
+            }
+            _ => None,
         }
-        (TaskState::Killed, ..) if we_asked => RunOutcome::quiet(code),
-        _ => said(with_detail(
-            format!("{}: {}", state::state_word(status.state), why(reason)),
-            status,
-        )),
     }
-}
-
-/// A program whose name has a space was probably meant as a line for a shell, and one with a colon as an image.
-fn shell_hint(message: &str) -> Option<Cow<'static, str>> {
-    let program = message.split('"').nth(1).filter(|_| message.contains("cannot execute"))?;
-    if program.contains(':') && !program.contains(' ') {
-        return Some(format!("if that is an image, use --image {program} -- COMMAND").into());
-    }
-    program.contains(' ').then_some("for a line of shell, use sh -c '...'".into())
-}
-
-fn why(reason: Reason) -> &'static str {
-    match reason {
-        Reason::Unspecified => "no reason was given",
-        reason => state::reason_text(reason),
-    }
-}
-
-fn with_detail(message: String, status: &TaskStatus) -> String {
-    if status.message.is_empty() { message } else { format!("{message} ({})", status.message) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_proto::v1::ContainerStatus;
 
-    fn status(state: TaskState, code: Option<i32>, signal: Option<i32>) -> TaskStatus {
-        TaskStatus { state: state as i32, exit_code: code, signal, ..Default::default() }
+    fn attempt(
+        state: TaskState,
+        reason: Reason,
+        exit_code: Option<i32>,
+        signal: Option<i32>,
+    ) -> TaskAttempt {
+        TaskAttempt {
+            state: state.into(),
+            reason: reason.into(),
+            exit_code,
+            signal,
+            finished_ms: Some(1),
+            description: "did so".into(),
+            ..TaskAttempt::default()
+        }
+    }
+
+    fn judged(verdict: Verdict, cause: ExitCause, attempt: TaskAttempt) -> TaskAttempt {
+        TaskAttempt { verdict: verdict.into(), exit_cause: cause.into(), ..attempt }
     }
 
     #[test]
-    fn the_task_s_own_code_and_nothing_said() {
-        for (state, code, want) in [
-            (TaskState::Finished, Some(0), 0),
-            (TaskState::Finished, None, 0),
-            (TaskState::Failed, Some(3), 3),
-            (TaskState::Failed, Some(255), 255),
+    fn exit_codes_are_those_of_a_shell_and_never_0_without_a_success() {
+        use {Reason as R, TaskState as S};
+        for (state, reason, exit_code, signal, wanted) in [
+            (S::Finished, R::Unspecified, Some(0), None, 0),
+            (S::Failed, R::CommandFailed, Some(255), None, 255),
+            (S::Failed, R::CommandFailed, None, Some(11), 139),
+            (S::Failed, R::MemoryLimit, Some(0), None, 137),
+            (S::Failed, R::MaxCompletionTime, Some(0), None, 124),
+            (S::Failed, R::LaunchFailed, Some(126), None, 126),
+            (S::Failed, R::LaunchFailed, None, None, 125),
+            (S::Failed, R::CommandFailed, Some(0), None, 125),
+            (S::Failed, R::CommandFailed, Some(1_000), None, 125),
+            (S::Killed, R::Preempted, Some(0), None, 143),
+            (S::Lost, R::AgentLost, None, None, 125),
+            (S::Error, R::InvalidTask, None, None, 125),
         ] {
-            assert_eq!(of(&status(state, code, None), false), RunOutcome::quiet(want));
+            let attempt = attempt(state, reason, exit_code, signal);
+            assert_eq!(of_attempt(&attempt, false).map(|it| it.code), Some(wanted), "{attempt:?}");
         }
     }
 
     #[test]
-    fn signals_are_128_and_more() {
-        let ending = of(&status(TaskState::Failed, None, Some(11)), false);
-        assert_eq!(ending.code, 139);
-        assert_eq!(ending.message.as_deref(), Some("killed by signal 11 SIGSEGV"));
+    fn nothing_is_said_of_a_plain_exit_or_of_our_own_kill() {
+        let failed = attempt(TaskState::Failed, Reason::CommandFailed, Some(3), None);
+        let failed = judged(Verdict::Failed, ExitCause::ExitCode, failed);
+        assert_eq!(of_attempt(&failed, false), Some(RunOutcome::quiet(3)));
+        let killed = attempt(TaskState::Killed, Reason::KilledByOperator, Some(0), None);
+        let killed = judged(Verdict::Cancelled, ExitCause::KilledByUser, killed);
+        assert_eq!(of_attempt(&killed, true), Some(RunOutcome::quiet(0)));
+        assert_eq!(of_attempt(&killed, false), Some(RunOutcome::said(143, "did so".into())));
     }
 
     #[test]
-    fn memory_is_137_and_says_so() {
-        let mut oom = status(TaskState::Failed, None, Some(9));
-        oom.reason = Reason::MemoryLimit as i32;
-        let ending = of(&oom, false);
-        assert_eq!(ending.code, 137);
-        assert!(ending.message.expect("said").contains("out of memory"));
-        assert!(ending.hint.expect("a hint").contains("--memory"));
-    }
-
-    #[test]
-    fn a_disk_limit_is_known_by_its_cause() {
-        let (state, cause) = (TaskState::Failed.into(), FailureCause::DiskLimit.into());
-        let full = TaskAttempt { state, cause, finished_ms: Some(1), ..TaskAttempt::default() };
-        assert!(
-            of_attempt(&full, false).and_then(|it| it.hint).is_some_and(|it| it.contains("--disk"))
+    fn a_signal_gets_its_name_and_no_advice() {
+        let killed = attempt(TaskState::Failed, Reason::CommandFailed, None, Some(14));
+        let killed = judged(Verdict::Failed, ExitCause::Signal, killed);
+        assert_eq!(
+            of_attempt(&killed, false),
+            Some(RunOutcome::said(142, "did so SIGALRM".into()))
         );
-    }
-
-    #[test]
-    fn too_long_is_124_as_of_timeout() {
-        let mut late = status(TaskState::Failed, None, Some(9));
-        late.reason = Reason::MaxCompletionTime as i32;
-        assert_eq!(of(&late, false).code, 124);
-    }
-
-    #[test]
-    fn a_lost_worker_is_named_whatever_the_exit_code() {
-        for (state, code) in [(TaskState::Finished, 0), (TaskState::Failed, 1)] {
-            let mut ended = status(state, Some(code), None);
-            ended.container = Some(ContainerStatus { memory_kills: 1, ..Default::default() });
-            let ending = of(&ended, false);
-            assert_eq!(i32::from(ending.code), code);
-            assert!(ending.message.is_some_and(|message| message.contains("one of its processes")));
-            assert!(ending.hint.is_some_and(|hint| hint.contains("--memory")));
-        }
-    }
-
-    #[test]
-    fn a_kill_by_others_is_no_success() {
-        let mut killed = status(TaskState::Killed, Some(0), None);
-        assert_eq!(of(&killed, true), RunOutcome::quiet(0));
-        killed.reason = Reason::Preempted as i32;
-        let ending = of(&killed, false);
-        assert_eq!(ending.code, 143);
-        assert!(ending.message.expect("said").contains("taken back"));
-        assert_eq!(of(&status(TaskState::Killed, None, Some(9)), true).code, 137);
-        assert_eq!(of(&status(TaskState::Killed, None, None), true).code, 143);
-    }
-
-    #[test]
-    fn a_program_that_cannot_be_executed_has_a_shell_s_codes() {
-        for (message, code) in [
-            ("cannot execute \"x\": No such file or directory (os error 2)", 127),
-            ("cannot execute \"x\": Permission denied (os error 13)", 126),
-            ("Docker cannot start the container: exec: \"x\": executable file not found", 127),
-            ("Docker cannot start the container: exec: \"/x\": permission denied: unknown", 126),
-            ("Docker cannot pull the image x: not found", 125),
-        ] {
-            let mut failed = status(TaskState::Failed, None, None);
-            failed.reason = Reason::LaunchFailed as i32;
-            failed.message = message.into();
-            assert_eq!(of(&failed, false).code, code, "{message}");
-        }
-    }
-
-    #[test]
-    fn an_agent_s_code_counts_more_than_its_words() {
-        let mut failed = status(TaskState::Failed, Some(126), None);
-        failed.reason = Reason::LaunchFailed as i32;
-        failed.message = "nicht ausführbar".into();
-        assert_eq!(of(&failed, false).code, 126);
-    }
-
-    #[test]
-    fn what_headroom_failed_at_is_125() {
-        for state in [TaskState::Lost, TaskState::Error] {
-            let ending = of(&status(state, None, None), false);
-            assert_eq!(ending.code, 125);
-            assert!(ending.message.is_some());
-        }
-        // Failed without a code, or with a code of 0, is not a task's success.
-        assert_eq!(of(&status(TaskState::Failed, None, None), false).code, 125);
-        assert_eq!(of(&status(TaskState::Failed, Some(0), None), false).code, 125);
-        assert_eq!(of(&status(TaskState::Failed, Some(1000), None), false).code, 125);
     }
 }

@@ -28,7 +28,7 @@ use crate::failure::Failure;
 use crate::job::attach::{Attachment, Options};
 use crate::job::print::EventWriter;
 use crate::job::{fetch, submit};
-use crate::outcome::{Hints, RunOutcome};
+use crate::outcome::RunOutcome;
 use crate::output::{self, Output};
 use crate::signals::Signals;
 use crate::{exit, retry};
@@ -130,8 +130,9 @@ async fn attach(
     }
     attachment.leave(code).await;
     let mut ending = ended?;
-    if ending.hint.as_deref() == Some(Hints::OF_RUN.more_memory) {
-        ending.hint = Some(plan.hints.more_memory.into());
+    if let Some(attempt) = job.result.as_ref().and_then(|result| result.attempt.as_deref()) {
+        let program = args.command.first().map_or("", String::as_str);
+        ending.hint = plan.hints.after(attempt, program).or(ending.hint);
     }
     if ending.hint.is_none() && attachment.has_failed(&ending) {
         let hints = [

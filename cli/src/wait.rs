@@ -35,7 +35,7 @@ Examples:
   headroom wait --timeout 8h train evaluate
 
 The exit code is that of the first job that did not succeed, as of `headroom run`; 4: there is no such job;
-124: --timeout has passed.")]
+124: --timeout has passed; 125: a job that it waits for has failed.")]
 pub(crate) struct WaitArgs {
     /// Jobs, by name or number, or tasks
     #[arg(value_name = "JOB", required = true)]
@@ -59,7 +59,7 @@ pub(crate) async fn wait(args: &WaitArgs, client: &Client, output: Output) -> Re
         let left = args.timeout.map_or(Duration::MAX, |all| all.saturating_sub(started.elapsed()));
         let framework = args.framework.clone().unwrap_or_default();
         let ending = match target {
-            Some(target) if target.state().is_final() => Ok(Ok(ending(&target, client).await)),
+            Some(target) if target.is_settled() => Ok(Ok(ending(&target, client).await)),
             Some(target) => timeout(left, for_job(target, client, output)).await,
             None => timeout(left.max(RETRY), for_task(name, framework, client, output)).await,
         };
@@ -128,7 +128,18 @@ async fn for_job(
             loop {
                 let update = tokio::select! {
                     update = updates.message() => update?,
-                    _ = explanations.tick(), if is_waiting(&target) && explained != Some(true) => {
+                    _ = explanations.tick(), if is_waiting(&target) => {
+                        // The stream has no message when an earlier stage of a pipeline fails.
+                        if !target.job.waits_for.is_empty() {
+                            let current = client.jobs().get_job(request.clone()).await?;
+                            target = current.into_inner().into();
+                            if target.is_settled() {
+                                return Ok(());
+                            }
+                        }
+                        if explained == Some(true) {
+                            continue;
+                        }
                         let why = print::why_it_waits(client, target.job.number).await;
                         // It is said once, and again if it becomes hopeless.
                         if let Some(why) = why.filter(|why| explained.replace(why.impossible) != Some(why.impossible)) {
@@ -139,6 +150,9 @@ async fn for_job(
                 };
                 let Some(update) = update else { return Ok(()) };
                 (target, retry_window) = (update.into(), RetryWindow::default());
+                if !target.failed_dependency.is_empty() {
+                    return Ok(());
+                }
                 if !is_waiting(&target) {
                     explanations.reset();
                 }
@@ -146,7 +160,7 @@ async fn for_job(
             }
         };
         let watched: Result<(), tonic::Status> = watched.await;
-        if target.state().is_final() {
+        if target.is_settled() {
             bar.finish_and_clear();
             return Ok(ending(&target, client).await);
         }
@@ -209,7 +223,7 @@ async fn for_task(
                 // Another task may get the name.
                 framework.clone_from(&found.task.framework_id);
                 if let Some(status) = found.end() {
-                    return Ok(outcome::of(&status, false));
+                    return Ok(outcome::of_status(&status));
                 }
                 (retry_window, was_there) = (RetryWindow::default(), true);
                 continue;

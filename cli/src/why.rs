@@ -126,9 +126,7 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
         return ask(subject, client).await;
     }
     let details = match target.named_task() {
-        Some(task) if state == JobState::Succeeded && !summary::has_memory_kill(task) => {
-            String::new()
-        }
+        Some(_) if state == JobState::Succeeded => String::new(),
         Some(task) => task.attempts.last().map(summary::exit).unwrap_or_default(),
         None => summary::details(job),
     };

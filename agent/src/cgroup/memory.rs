@@ -4,7 +4,7 @@ use std::{fs::File, os::unix::fs::FileExt as _, path::PathBuf};
 
 use cgroups_rs::fs::memory::MemController;
 
-use super::{CgroupError, Controller, Group, GroupDir, control_file};
+use super::{CacheLimit, CgroupError, Controller, Group, GroupDir, control_file};
 use crate::sys::{
     memory::{has_swap, page_bytes},
     parse,
@@ -125,12 +125,18 @@ impl Group {
         )
     }
 
-    fn only_v2(&self, file: &str) -> CgroupError {
-        CgroupError::NoController {
-            controller: Controller::Memory.name(),
-            group: self.name().to_owned(),
-            reason: format!("cgroup v1 has no {file}"),
-        }
+    /// The hard limit that an operator has set on a group on which the agent sets none for good.
+    pub(crate) fn operators_memory_limit_bytes(&self) -> Option<u64> {
+        /// v1 writes "no limit" as a number above this.
+        const UNLIMITED_BYTES: u64 = 1 << 62;
+        let dir = self.dir(Controller::Memory)?;
+        let bytes = if dir.v2 {
+            control_file::read_u64(&limit_file(dir)).ok()?
+        } else {
+            let limit = CacheLimit::open(self).ok()?;
+            limit.ceiling_bytes(limit.value().ok()?)
+        };
+        (bytes < UNLIMITED_BYTES).then_some(bytes)
     }
 
     /// How many of the group's processes the kernel killed for memory.
@@ -139,11 +145,19 @@ impl Group {
     }
 
     /// How often memory ran out at the limit of this group or of one below it; what the kernel kills
-    /// for lack of memory above it (the node's) is not counted here. v1 does not tell the two apart.
+    /// for lack of memory above it (the node's) is not counted here. v1 has no such counter, so there all kills count
+    /// if the group has come close to its limit.
     pub fn limit_ooms(&self) -> Result<u64, CgroupError> {
         let dir = self.need(Controller::Memory)?;
         if !dir.v2 {
-            return Err(self.only_v2("memory.events"));
+            // A charge of a huge page fails this far below the limit.
+            const MARGIN_BYTES: u64 = 4 << 20;
+            let kills = self.oom_kills()?;
+            if kills == 0 {
+                return Ok(0);
+            }
+            let limit = control_file::read_u64(&limit_file(dir))?;
+            return Ok(if self.memory_peak_bytes()? + MARGIN_BYTES >= limit { kills } else { 0 });
         }
         control_file::read_keyed(&dir.path.join("memory.events"), "oom")
     }

@@ -116,6 +116,7 @@ pub(super) fn node(
             .risk_milli(meter.total)
             .map(|milli| thousandths(milli.into())),
         max_lent_cpus: meter.guard.max_lent_cpus(),
+        max_lent_memory_mib: meter.guard.max_lent_memory_bytes().map(|bytes| bytes >> 20),
         lends_for_ms: meter.local_lending.0.hours_left(jiff::Timestamp::now()).map(millis),
         free_disk_mib: disk.map(|(free, floor)| free.minus(floor).bytes >> 20),
         // Without a fixed number of inodes, a file system reports none.

@@ -25,6 +25,7 @@ mod results;
 mod short_paths;
 pub(crate) mod signal;
 mod spec;
+pub(crate) mod time_file;
 mod unsaved_checkpoint;
 mod volume;
 
@@ -35,7 +36,7 @@ pub(crate) use disk::{
 };
 pub use disk::{MIN_FREE_INODES, can_keep_results, free_for_launch};
 pub use error::ContainerError;
-pub use headroom_agent_core::disk_space::{MIN_FREE_BYTES, OVER_REQUEST};
+pub use headroom_agent_core::disk_space::MIN_FREE_BYTES;
 pub(crate) use image::DRIVER_LIBRARIES;
 pub use isolation::{Isolation, local_proof};
 pub(crate) use isolation::{IsolationPolicy, is_this_machine, private_dir};

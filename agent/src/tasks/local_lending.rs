@@ -73,7 +73,7 @@ impl TaskManager {
         let lead_ms = spec
             .monitoring
             .warning
-            .filter(|_| !warning::was_sent(container))
+            .filter(|_| warning::sent_at(container).is_none())
             .map_or(0, |it| it.lead_ms);
         let wanted = Stop {
             warning: Duration::from_millis(lead_ms),

@@ -7,7 +7,7 @@ use crate::{
 };
 use headroom_agent_core::{local_lending::LocalLending, status_update::Kill, tasks::Input};
 use headroom_proto::v1 as wire;
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 use tokio::sync::oneshot;
 
 /// An order or a question for the task manager.
@@ -66,6 +66,8 @@ pub enum Message {
     Snapshot(oneshot::Sender<View>),
     /// The allocator has welcomed the agent under this id.
     Linked(String),
+    /// The allocator does not give the node up before this time since its boot.
+    Lease(Duration),
 }
 
 impl From<KillOrder> for Message {

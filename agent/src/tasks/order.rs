@@ -246,9 +246,17 @@ pub fn spec(
 }
 
 fn job_of(job: wire::JobContext) -> JobOfTask {
-    let wire::JobContext { number, outputs, hostfile, pmi, checkpoint_directory, hosts, .. } = job;
-    let pmi = pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids });
-    JobOfTask { number, outputs, hostfile, pmi, checkpoint_directory, hosts, hosts_file: None }
+    JobOfTask {
+        number: job.number,
+        outputs: job.outputs,
+        required_outputs: job.required_outputs.into_iter().map(Into::into).collect(),
+        needs_lease: job.needs_lease,
+        hostfile: job.hostfile,
+        pmi: job.pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids }),
+        checkpoint_directory: job.checkpoint_directory,
+        hosts: job.hosts,
+        hosts_file: None,
+    }
 }
 
 /// Neither: what a Docker image runs by itself.

@@ -1,6 +1,6 @@
 //! Messages about tasks, on their way to the allocator.
 
-use super::{TaskManager, state_files};
+use super::{TaskManager, state_files, warning};
 use crate::runtime::containers::{
     Container, batch,
     docker::{InstanceStatus, Network},
@@ -9,6 +9,7 @@ use headroom_agent_core::{
     failure::FailureCause,
     status_update::StatusUpdate,
     task::{Place, Task},
+    termination::EndCause,
 };
 use headroom_allocator_core::resources::MIB;
 use headroom_allocator_core::tasks::{Eviction, TaskState};
@@ -62,7 +63,16 @@ impl TaskManager {
         let usage = update.usage.as_deref().cloned().unwrap_or_default();
         Some(wire::ContainerStatus {
             memory_kills: update.memory_kills,
-            was_warned: update.state == TaskState::Finished && super::warning::was_sent(container),
+            was_warned: update.is_terminal()
+                && warning::was_sent_before(container, update.timestamp_ms),
+            missing_outputs: update.observed.missing_outputs.clone(),
+            disk_was_full: update.observed.disk_was_full,
+            was_paused: update.observed.was_paused,
+            memory_ran_out_elsewhere: usage.has_run_out_of_memory_elsewhere(),
+            mpi_abort: match update.end_cause {
+                Some(EndCause::Aborted { rank, code }) => Some(wire::MpiAbort { rank, code }),
+                _ => None,
+            },
             results_kept_s: (!container.spec().results().is_empty()).then_some(self.results_kept_s),
             peak_memory_mib: usage.peak_without_cache_bytes().map(|bytes| bytes as f64 / MIB),
             time_use: usage

@@ -8,7 +8,10 @@ use crate::{
 use headroom_agent_core::status_update::Kill;
 use headroom_allocator_core::tasks::Reason;
 use headroom_proto::v1 as wire;
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
 use tokio::{sync::mpsc, time::sleep};
 
 /// Among a container's state files, so that the next agent knows of the signal too.
@@ -69,14 +72,26 @@ pub(super) async fn send_after(
     std::future::pending().await
 }
 
-pub(super) fn was_sent(container: &Container) -> bool {
-    container.spec().monitoring.warning.is_some() && container.dir().join(WARNED_FILE).exists()
+pub(super) fn sent_at(container: &Container) -> Option<SystemTime> {
+    container.spec().monitoring.warning?;
+    container.dir().join(WARNED_FILE).metadata().ok()?.modified().ok()
+}
+
+/// A task may exit just before its signal. `exit_ms` is in milliseconds since 1970.
+pub(super) fn was_sent_before(container: &Container, exit_ms: u64) -> bool {
+    let exit = SystemTime::UNIX_EPOCH + Duration::from_millis(exit_ms.saturating_add(1));
+    sent_at(container).is_some_and(|sent| sent <= exit)
 }
 
 impl TaskManager {
     pub(super) fn warn(&self, handle: u64) {
         let Some(container) = self.containers.get(&handle) else { return };
-        let _ = fs::write(container.dir().join(WARNED_FILE), "");
+        let is_recorded = sent_at(container).is_some()
+            || fs::write(container.dir().join(WARNED_FILE), "").is_ok();
+        // Without a record or a kill, its exit with 0 would pass for a success.
+        if !is_recorded && self.tasks.get(handle).is_none_or(|task| task.kill.is_none()) {
+            return;
+        }
         container.spec().monitoring.warning.inspect(|warning| container.signal(warning.signal));
         self.report_signal(handle);
     }
@@ -87,7 +102,7 @@ impl TaskManager {
         if kill.is_none_or(|kill| kill.warned_until_unix_ms.is_none()) {
             return;
         }
-        if self.containers.get(&handle).is_some_and(was_sent) {
+        if self.containers.get(&handle).and_then(sent_at).is_some() {
             self.report_signal(handle);
         } else {
             self.warn(handle);

@@ -45,13 +45,19 @@ pub struct AgentService {
     driver: Driver,
     directory: Directory,
     step: Duration,
+    agent_timeout: Duration,
 }
 
 impl AgentService {
     /// Creates the service.
     #[must_use]
-    pub const fn new(driver: Driver, directory: Directory, step: Duration) -> Self {
-        Self { driver, directory, step }
+    pub const fn new(
+        driver: Driver,
+        directory: Directory,
+        step: Duration,
+        agent_timeout: Duration,
+    ) -> Self {
+        Self { driver, directory, step, agent_timeout }
     }
 
     async fn hello(
@@ -96,7 +102,12 @@ impl AgentService {
     }
 
     fn orders(&self, epoch: u32) -> Orders {
-        Orders { epoch, step: self.step, is_closed: self.driver.access().is_closed() }
+        Orders {
+            epoch,
+            step: self.step,
+            agent_timeout: self.agent_timeout,
+            is_closed: self.driver.access().is_closed(),
+        }
     }
 
     fn refuse(&self, hostname: &str, refusal: &Refusal, ends_tasks: bool) -> Response<Outgoing> {
@@ -231,7 +242,12 @@ pub struct Outgoing {
 
 impl Outgoing {
     fn refused(refused: v1::Refused) -> Self {
-        let orders = Orders { epoch: 0, step: Duration::ZERO, is_closed: false };
+        let orders = Orders {
+            epoch: 0,
+            step: Duration::ZERO,
+            agent_timeout: Duration::ZERO,
+            is_closed: false,
+        };
         let trouble = watch::Sender::new(None);
         Self { feed: None, said: None, orders, refusal: Some(refused), trouble, open: None }
     }

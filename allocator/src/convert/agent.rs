@@ -60,6 +60,7 @@ pub(crate) const MAX_ABSENCES: usize = 64;
 pub(crate) struct Orders {
     pub(crate) epoch: u32,
     pub(crate) step: Duration,
+    pub(crate) agent_timeout: Duration,
     /// Whether the cluster lets in only whom it knows.
     pub(crate) is_closed: bool,
 }
@@ -263,6 +264,7 @@ pub(crate) fn message_in(agent: AgentId, message: In) -> Result<FromAgent, Wrong
                 (None, None) => return Err(wrong("status.status", "is missing")),
             }
         }
+        In::Heartbeat(heartbeat) => Command::AgentHeartbeat(agent, heartbeat.sent_ms),
         In::LaunchesStored(stored) => {
             let handles = stored.handles.into_iter().map(TaskHandle::from_number);
             Command::LaunchesStored(agent, handles.collect())
@@ -326,8 +328,8 @@ fn report_in(report: v1::Report) -> Result<AgentReport, Wrong> {
             .map(|risk| (risk.min(1.0) * 1e3).round() as u16),
         max_lent_cpus_milli: measured("report.node.max_lent_cpus", node.max_lent_cpus)?
             .map(|cpus| (cpus * 1e3).round() as u64),
+        max_lent_memory_milli_mib: node.max_lent_memory_mib.map(|mib| mib.saturating_mul(1_000)),
         lends_gpus: node.lends_gpus,
-        measures_need: node.measures_need,
         lends_for_ms: node.lends_for_ms,
         free_disk_mib: node.free_disk_mib,
         free_inodes: node.free_inodes,
@@ -388,7 +390,9 @@ pub(crate) fn order_out(orders: Orders, agent: AgentId, order: AgentOrder) -> v1
             epoch,
             step_ms: millis(orders.step),
             is_closed: orders.is_closed,
+            agent_timeout_ms: millis(orders.agent_timeout),
         }),
+        AgentOrder::Heartbeat(sent_ms) => Out::Heartbeat(v1::AgentHeartbeat { sent_ms }),
         AgentOrder::Launch(order) => Out::Launch(launch_out(epoch, &order)),
         AgentOrder::LaunchGroup(orders) => {
             let launches = orders.iter().map(|order| launch_out(epoch, order));

@@ -53,7 +53,12 @@ pub(crate) async fn routes(
     let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
     let events = EventService { driver: driver.clone(), log: pages.events.clone() };
     let grpc = grpc(
-        agents::AgentService::new(driver.clone(), directory.clone(), config.step),
+        agents::AgentService::new(
+            driver.clone(),
+            directory.clone(),
+            config.step,
+            config.agent_timeout,
+        ),
         frameworks::grpc::SchedulerService::new(driver.clone()),
         operator,
         members::AccessService::new(config, driver, directory, socket, &pages.peers),

@@ -35,7 +35,8 @@ impl ClusterEvent {
             AgentOrder::Welcome => vec![Self::AgentRegistered(agent)],
             AgentOrder::Launch(order) => Self::launched(std::slice::from_ref(&**order)),
             AgentOrder::LaunchGroup(orders) => Self::launched(orders),
-            AgentOrder::Promote { .. }
+            AgentOrder::Heartbeat(_)
+            | AgentOrder::Promote { .. }
             | AgentOrder::Kill { .. }
             | AgentOrder::ToExecutor { .. }
             | AgentOrder::DestroyVolume { .. }

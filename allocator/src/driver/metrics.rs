@@ -83,6 +83,7 @@ impl DriverMetrics {
                 self.kills.get_or_create(&reason_label(*reason)).inc();
             }
             AgentOrder::Welcome
+            | AgentOrder::Heartbeat(_)
             | AgentOrder::Promote { .. }
             | AgentOrder::ToExecutor { .. }
             | AgentOrder::DestroyVolume { .. }

@@ -10,9 +10,12 @@ use headroom_jobs::{
     engine::Engine,
     job::{Job, Summary},
     spec::Kind,
+    verdict::{Interruption, Verdict},
 };
 use headroom_proto::v1;
 use std::cmp::Reverse;
+
+const CONTINUES: Verdict = Verdict::Interrupted(Interruption::Checkpoint);
 
 /// The newest `most`, the newest first.
 pub(crate) fn ended(
@@ -31,7 +34,7 @@ pub(crate) fn ended(
         jobs.iter().flat_map(|job| job.attempts.newest_first().map(move |attempt| (*job, attempt)));
     let is_wanted = |(job, attempt): &(&Job, &Attempt)| {
         attempt.finished_ms >= query.since_ms
-            && !(query.failed && (attempt.state == TaskState::Finished || attempt.continues))
+            && !(query.failed && matches!(attempt.verdict, Verdict::Succeeded | CONTINUES))
             && is_called(&attempt.task_id, &job.summary().framework_name, &query.name)
     };
     let mut found: Vec<_> = attempts
@@ -54,6 +57,7 @@ fn stranded(job: &Job) -> impl Iterator<Item = Attempt> {
         (!is_known).then(|| Attempt {
             hostname: home.to_owned(),
             reason: Reason::AgentLost,
+            verdict: Verdict::Interrupted(Interruption::NodeLost),
             ..lost
         })
     })
@@ -76,7 +80,7 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         ended_ms: attempt.finished_ms,
         exit_code: attempt.exit_code,
         signal: attempt.signal,
-        continues: attempt.continues,
+        continues: attempt.verdict == CONTINUES,
         submitted_ms: Some(job.header().submitted_ms),
         cpus: attempt.request.cpus(),
         memory_mib: attempt.request.memory_mib(),

@@ -1,7 +1,7 @@
 //! The events of jobs, in words.
 
 use super::records::job_result;
-use headroom_allocator_core::tasks::{EndedTask, Reason};
+use headroom_allocator_core::tasks::EndedTask;
 use headroom_jobs::{
     attempt::Attempt,
     bad_nodes::{Scope, SetAside},
@@ -9,6 +9,7 @@ use headroom_jobs::{
     engine::Engine,
     job::{Job, Summary},
     task::Outcome,
+    verdict::{Failure, Verdict},
 };
 use headroom_proto::{events as kinds, v1::EventRecord};
 use headroom_server::redaction::redact_urls;
@@ -31,11 +32,11 @@ fn event((number, job): (u64, &Summary), kind: &str, words: &str, time_ms: u64) 
 
 fn with_attempt(event: EventRecord, attempt: &Attempt) -> EventRecord {
     let (task_id, hostname) = (attempt.task_id.clone(), attempt.hostname.clone());
-    // The text has the exit code already.
-    let is_plain = attempt.exit_code.is_some()
-        && attempt.reason == Reason::CommandFailed
-        && attempt.usage.memory_kills == 0;
-    let detail = if is_plain { String::new() } else { redact_urls(&attempt.message) };
+    let detail = match attempt.verdict {
+        // The text has the exit code already.
+        Verdict::Failed(Failure::ExitCode) => String::new(),
+        _ => redact_urls(&format!("{task_id} {}", attempt.explain())),
+    };
     let text =
         if hostname.is_empty() { event.text } else { format!("{} on {hostname}", event.text) };
     EventRecord { text, task_id, hostname, detail, ..event }

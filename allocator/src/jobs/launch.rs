@@ -18,7 +18,7 @@ use headroom_jobs::{
     attempt::{FENCE_VARIABLE, RESTART_REASON_VARIABLE},
     context::{Peer, Peers, Rank, Start},
     engine::Engine,
-    job::Job,
+    job::{Job, OutputPath},
     kinds::{gang, service::volumes},
     rows,
     spec::Kind,
@@ -106,6 +106,14 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
         let kept = command.uris.iter_mut().flat_map(|uri| &mut uri.keep);
         kept.for_each(|path| *path = rows::pattern(path, &job.spec().columns));
     }
+    let context = task.job.get_or_insert_default();
+    context.required_outputs = required_outputs(job, position);
+    context.needs_lease = job.spec().needs_lease(position);
+    if !job.spec().columns.is_empty() {
+        for (one, position) in task.batch.iter_mut().zip(&start.positions) {
+            one.required_outputs = required_outputs(job, *position);
+        }
+    }
     // An array may hold less for it. The task and its node see the request.
     let mut resources = start.resources.clone();
     resources.amounts = resources.amounts.max(job.request(position));
@@ -125,6 +133,11 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
         resources: Some(resources_out(&resources)),
         ..with_resources(task, resources_out(&visible))
     }
+}
+
+fn required_outputs(job: &Job, position: usize) -> Vec<v1::OutputPath> {
+    let outputs = job.required_outputs(position);
+    outputs.map(|OutputPath { path, glob }| v1::OutputPath { path, glob }).collect()
 }
 
 /// Adds the results of other jobs, and the task's checkpoint. Each replaces an input directory of its name.

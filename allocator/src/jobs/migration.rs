@@ -204,6 +204,7 @@ fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box
             command,
             labels,
             outputs,
+            optional_outputs: Vec::new(),
             inputs,
             request_id,
         },

@@ -2,6 +2,7 @@
 
 mod results;
 mod times;
+mod verdict;
 
 pub(crate) use results::{manifest_out, origin_out};
 pub(crate) use times::{statistics_out, times_out};
@@ -16,12 +17,13 @@ use headroom_allocator_core::tasks::Eviction;
 use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::TaskState};
 use headroom_client::exit_code;
 use headroom_jobs::{
-    attempt::{Attempt, BatchTask, Cause, Container, Usage},
+    attempt::{Attempt, BatchTask, Cause, Container, Facts, MpiAbort, Usage},
     engine::{Engine, ResolveError, Selected, Viewer},
     job::{Counts, Job, JobState, Launch, TaskView},
     rows,
     spec::Kind,
     task::Outcome,
+    verdict::{Interruption, Verdict},
 };
 use headroom_proto::v1;
 use prost::Message as _;
@@ -73,7 +75,14 @@ pub(super) fn container_in(status: v1::ContainerStatus) -> Container {
         time_use: status.time_use.as_deref().map(time_use_in),
         usage: Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills },
         results_kept_s: status.results_kept_s,
-        was_warned: status.was_warned,
+        facts: Facts {
+            was_warned: status.was_warned,
+            disk_was_full: status.disk_was_full,
+            was_paused: status.was_paused,
+            memory_ran_out_elsewhere: status.memory_ran_out_elsewhere,
+        },
+        missing_outputs: status.missing_outputs.into_iter().collect(),
+        mpi_abort: status.mpi_abort.map(|v1::MpiAbort { rank, code }| MpiAbort { rank, code }),
         eviction: match status.evicted_disk_mib {
             Some(held_mib) => {
                 Some(Eviction::DiskSpace { held_mib, held_inodes: status.evicted_inodes })
@@ -124,6 +133,7 @@ fn text(id: Option<impl ToString>) -> String {
 /// Messages name programs and files.
 pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v1::TaskAttempt {
     let Usage { cpu_seconds, cpu_wait_seconds, peak_memory_mib, memory_kills } = attempt.usage;
+    let (verdict, exit_cause) = verdict::verdict_out(attempt.verdict);
     let mut wire = v1::TaskAttempt {
         task_id: attempt.task_id.clone(),
         framework_id: attempt.framework.to_string(),
@@ -143,7 +153,12 @@ pub(crate) fn attempt_out(job: &Job, attempt: &Attempt, with_message: bool) -> v
         peak_memory_mib,
         memory_kills,
         results_expire_ms: attempt.results_expire_ms,
-        continues: attempt.continues,
+        continues: attempt.verdict == Verdict::Interrupted(Interruption::Checkpoint),
+        verdict: verdict.into(),
+        exit_cause: exit_cause.into(),
+        description: if with_message { attempt.explain() } else { attempt.describe() },
+        advice: attempt.advice().unwrap_or_default().to_owned(),
+        mpi_abort: attempt.mpi_abort.map(|MpiAbort { rank, code }| v1::MpiAbort { rank, code }),
         cause: CAUSES
             .iter()
             .find(|(cause, _)| Some(*cause) == attempt.cause)
@@ -202,9 +217,8 @@ fn result_out(
     has_started: bool,
     with_message: bool,
 ) -> v1::JobResult {
-    // Older agents name a program that cannot be executed only in the message.
-    let status = attempt.and_then(|attempt| attempt_out(job, attempt, true).terminal_status());
     let attempt = attempt.map(|attempt| Box::new(attempt_out(job, attempt, with_message)));
+    let status = attempt.as_ref().and_then(|attempt| attempt.terminal_status());
     let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status, false))) {
         (Outcome::Succeeded, _) => (0, attempt),
         // A success before a retry or a restart says nothing about a task that was cancelled later.
@@ -266,6 +280,7 @@ pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
             .map(|attempt| Box::new(attempt_out(job, attempt, sees_all))),
         nodes: nodes.into_iter().take(MAX_NODES).cloned().collect(),
         outputs: if sees_all { summary.outputs } else { Vec::new() },
+        optional_outputs: if sees_all { summary.optional_outputs } else { Vec::new() },
         cancelled_by: header.cancelled_by.clone(),
         failures: job.failures(),
         priority: summary.priority,
@@ -486,6 +501,7 @@ pub(crate) fn describe(
         job: Some(job_out(job, viewer)),
         task: task.map(|task| task_out(state, job, task, viewer)),
         is_task: selected.task_id.is_some(),
+        failed_dependency: engine.explain_failed_dependency(job, viewer).unwrap_or_default(),
         ..v1::GetJobResponse::default()
     })
 }

@@ -95,9 +95,16 @@ pub fn submission(
             })
             .unwrap_or_default(),
         outputs: framework.outputs.clone(),
+        optional_outputs: framework.optional_outputs.clone(),
         inputs: std::mem::take(&mut framework.inputs),
         request_id: framework.request_id,
     };
+    if let Some(path) = summary.optional_outputs.iter().find(|it| !summary.outputs.contains(it)) {
+        return Err(wrong(
+            "framework.optional_outputs",
+            format_args!("{path:?} is not among framework.outputs"),
+        ));
+    }
     let mut spec = job_in(&job)?;
     if spec.is_gang_array() && !framework.outputs.is_empty() {
         return Err(wrong("framework.outputs", "are not for an array of gangs"));
@@ -382,6 +389,7 @@ pub(super) fn task_in(
         retries: one.retries,
         no_requeue: one.no_requeue,
         requeue_signal: Some(one.requeue_signal).filter(|signal| *signal > 0),
+        time_limit_signal: Some(one.time_limit_signal).filter(|signal| *signal > 0),
         checkpoint: one.checkpoint.clone().map(|v1::Checkpointing { directory, interval_ms }| {
             CheckpointSpec {
                 directory,
@@ -651,6 +659,7 @@ pub(super) fn task_out(spec: &TaskSpec) -> v1::JobTask {
         max_failures: spec.max_failures.map(|most| most as u32),
         no_requeue: spec.no_requeue,
         requeue_signal: spec.requeue_signal.unwrap_or(0),
+        time_limit_signal: spec.time_limit_signal.unwrap_or(0),
         with_job_variables: spec.with_job_variables,
         checkpoint: spec.checkpoint.clone().map(|CheckpointSpec { directory, interval_ms }| {
             v1::Checkpointing { directory, interval_ms }

@@ -236,6 +236,10 @@ impl History {
             }
             Record::FrameworkRemoved(id) => self.framework_ends(*id, now_ms),
             Record::AgentRemoved(id) => _ = self.agents.remove(id),
+            Record::LostAgent(agent, Some(known)) => {
+                let hostname = &known.hostname;
+                tracing::warn!(%agent, hostname, "the node is lost: its agent has not answered within `agent_timeout`");
+            }
             Record::Agent(..)
             | Record::Role { .. }
             | Record::RoleReset(_)
@@ -266,7 +270,8 @@ impl History {
             AgentOrder::LaunchGroup(orders) => {
                 orders.iter().for_each(|order| self.launched(machine, order));
             }
-            AgentOrder::Promote { .. }
+            AgentOrder::Heartbeat(_)
+            | AgentOrder::Promote { .. }
             | AgentOrder::Kill { .. }
             | AgentOrder::ToExecutor { .. }
             | AgentOrder::DestroyVolume { .. }

@@ -242,12 +242,7 @@ impl<'a> Attachment<'a> {
             || has_succeeded && !self.job.input_warnings.is_empty();
         let of_attempt = if is_about_files { None } else { self.attempts.outcome(decisive) };
         let mut ending = of_attempt.filter(is_true).unwrap_or_else(|| {
-            summary::outcome(&Target {
-                job: self.job.clone(),
-                task: None,
-                is_task: false,
-                statistics: None,
-            })
+            summary::outcome(&Target { job: self.job.clone(), task: None, ..Target::default() })
         });
         if self.job.cancelled_by.is_empty()
             && decisive.is_some_and(|it| it.reason() == Reason::FrameworkRemoved)

@@ -22,7 +22,7 @@ use self::source::Choice;
 use super::fetched::FetchedFolder;
 use super::overwriting::Overwriting;
 use super::results::{self, ResultPath, Source, sandbox_path};
-use super::{row, summary};
+use super::row;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
@@ -82,6 +82,7 @@ struct Transfer {
     declared: Vec<String>,
     outputs: Vec<String>,
     columns: Vec<String>,
+    optional: Vec<String>,
     /// The user has named files of one task, such as its core dump, so they need not be results.
     takes_any_exit: bool,
     deletes: bool,
@@ -137,6 +138,9 @@ pub(crate) async fn after_run(
             Ok(None) => continue,
             Ok(Some(paths)) => {
                 format!("it is unchanged, because the task has failed; the task's is in {paths}")
+            }
+            Err(why) if results::is_absent(&why) && job.optional_outputs.contains(output) => {
+                continue;
             }
             Err(why) => why.to_string(),
         };
@@ -205,6 +209,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         declared: target.job.outputs.clone(),
         outputs: outputs.clone(),
         columns: target.job.columns.clone(),
+        optional: target.job.optional_outputs.clone(),
         takes_any_exit: args.checkpoint || target.task.is_some() && !args.outputs.is_empty(),
         deletes: args.delete,
         overwriting: if args.delete && is_merged {
@@ -224,12 +229,6 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
     };
     for warning in &target.job.input_warnings {
         output::note(format_args!("headroom: {}: {}", target.job.name, table::clean(warning)));
-    }
-    for task in tasks.iter().filter(|task| summary::has_memory_kill(task)).take(MAX_EXPLAINED) {
-        let label = row::label(&target.job.columns, task);
-        output::note(format_args!(
-            "{label}: its results may be incomplete, because the kernel killed a process for lack of memory"
-        ));
     }
     let tasks: Vec<_> = tasks.into_iter().map(|task| (dir(&task), task)).collect();
     if !is_merged {
@@ -390,6 +389,7 @@ impl Transfer {
                 Ok(Some(paths)) => {
                     format!("the task has not succeeded; what it has left is in {paths}")
                 }
+                Err(_) if absent.is_some() && self.optional.contains(output) => continue,
                 Err(why) if is_result => why.to_string(),
                 Err(why) => format!("{why}; the task has not succeeded"),
             };

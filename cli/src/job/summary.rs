@@ -1,7 +1,8 @@
 //! A job's record in words and as JSON, for `job list`, `job status`, `inspect` and `wait`.
 
-use headroom_jobs::attempt::is_failure;
-use headroom_proto::v1::{JobCounts, JobRecord, JobResult, JobState, TaskAttempt, TaskRecord};
+use headroom_proto::v1::{
+    ExitCause, JobCounts, JobRecord, JobResult, JobState, TaskAttempt, Verdict,
+};
 use serde::Serialize;
 
 use crate::job_client::Target;
@@ -51,6 +52,10 @@ pub(crate) struct Attempt {
     container_id: String,
     state: String,
     reason: Option<String>,
+    /// Null while it is active. The cause is null for a success too.
+    verdict: Option<String>,
+    cause: Option<String>,
+    description: String,
     message: String,
     exit_code: Option<i32>,
     signal: Option<i32>,
@@ -94,7 +99,12 @@ impl From<TaskAttempt> for Attempt {
         Self {
             state: state::state_word(it.state),
             reason: state::reason_word(it.reason),
+            verdict: (it.verdict() != Verdict::Unspecified)
+                .then(|| word(it.verdict().as_str_name(), "VERDICT_")),
+            cause: (it.exit_cause() != ExitCause::Unspecified)
+                .then(|| word(it.exit_cause().as_str_name(), "EXIT_CAUSE_")),
             time: it.time_use.as_deref().map(Into::into),
+            description: it.description,
             task_id: it.task_id,
             framework_id: it.framework_id,
             start_id: it.start_id,
@@ -116,7 +126,11 @@ impl From<TaskAttempt> for Attempt {
 }
 
 pub(crate) fn kind(job: &JobRecord) -> String {
-    job.kind().as_str_name().trim_start_matches("JOB_KIND_").to_ascii_lowercase()
+    word(job.kind().as_str_name(), "JOB_KIND_")
+}
+
+fn word(enum_value: &str, prefix: &str) -> String {
+    enum_value.trim_start_matches(prefix).to_ascii_lowercase()
 }
 
 pub(crate) const fn tone(state: JobState) -> Tone {
@@ -151,29 +165,10 @@ pub(crate) fn exit(attempt: &TaskAttempt) -> String {
     ending.message.unwrap_or_else(|| format!("exit code {}", ending.code))
 }
 
-/// Whether the task has succeeded although the kernel has killed one of its processes.
-pub(crate) fn has_memory_kill(task: &TaskRecord) -> bool {
-    task.state() == JobState::Succeeded
-        && task.attempts.last().is_some_and(|it| it.memory_kills > 0)
-}
-
-/// A task can succeed without knowing that its results are incomplete.
-pub(crate) fn memory_warning(job: &JobRecord) -> Option<String> {
-    let tasks = match job.memory_kills {
-        0 => return None,
-        1 => "1 successful task".to_owned(),
-        count => format!("{count} successful tasks"),
-    };
-    Some(format!("the kernel killed a process of {tasks} for lack of memory"))
-}
-
 fn failures(job: &JobRecord) -> Option<String> {
     let last = job.last_attempt.as_deref()?;
     // It may have been preempted after the failures.
-    let has_failed = last
-        .state
-        .try_into()
-        .is_ok_and(|state| is_failure(state, last.reason.into(), last.continues));
+    let has_failed = last.verdict() == Verdict::Failed;
     let last = exit(last);
     Some(match (job.failures, has_failed) {
         (0, _) => return None,
@@ -205,6 +200,12 @@ pub(crate) fn details(job: &JobRecord) -> String {
         (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),
         _ => failures(job),
     };
+    let is_single_failure =
+        job.state() == JobState::Failed && job.counts.is_some_and(|it| it.total == 1);
+    let late_success = job
+        .last_attempt
+        .as_deref()
+        .filter(|it| is_single_failure && it.verdict() == Verdict::Succeeded);
     let orphan = job
         .is_orphan
         .then(|| "the restored backup lacks it, so none of its tasks starts again".to_owned());
@@ -212,16 +213,16 @@ pub(crate) fn details(job: &JobRecord) -> String {
         .then(|| format!("checkpoint of {}", job.checkpoint_problem));
     first
         .into_iter()
+        .chain(late_success.map(|attempt| format!("it {}", attempt.description)))
         .chain(next)
         .chain(orphan)
-        .chain(memory_warning(job))
         .chain(job.input_warnings.iter().cloned())
         .chain(checkpoint)
         .collect::<Vec<_>>()
         .join("; ")
 }
 
-/// Of a job or task in a final state.
+/// Of a job or task in a final state, or after a job that has failed.
 pub(crate) fn outcome(target: &Target) -> RunOutcome {
     let (job, counts) = (&target.job, target.job.counts.unwrap_or_default());
     let result = target.named_task().map_or(&job.result, |task| &task.result);
@@ -237,6 +238,17 @@ pub(crate) fn outcome(target: &Target) -> RunOutcome {
     let message = |message: String| RunOutcome { code, message: Some(message), hint: None };
     let has_many = counts.total > 1 && !target.is_task;
     match (target.state(), of_attempt) {
+        _ if !target.failed_dependency.is_empty() => RunOutcome {
+            code: exit::RUN_FAILED,
+            message: Some(target.failed_dependency.clone()),
+            hint: Some(
+                format!(
+                    "it stays queued until that job is retried; `headroom job cancel {}` gives up",
+                    job.number
+                )
+                .into(),
+            ),
+        },
         (JobState::Failed, _) if !problem.is_empty() => message(format!("has failed: {problem}")),
         (JobState::Succeeded, _) if !job.input_warnings.is_empty() => {
             message(format!("has succeeded, but {}", details(job)))
@@ -253,10 +265,6 @@ pub(crate) fn outcome(target: &Target) -> RunOutcome {
                 ending.how(),
                 self::counts(counts)
             ))
-        },
-        (JobState::Succeeded, _) if has_many && job.memory_kills > 0 => RunOutcome {
-            hint: Some(format!("`headroom inspect {}` lists them", job.number).into()),
-            ..message(format!("has succeeded, but {}", memory_warning(job).unwrap_or_default()))
         },
         (_, Some((_, ending))) => RunOutcome { code, ..ending },
         (JobState::Failed, None) if code == exit::RUN_FAILED => {

@@ -258,9 +258,12 @@ pub(crate) struct TaskArgs {
     /// Result file, directory or glob, relative to the task's working directory; can be repeated
     ///
     /// In the foreground it is copied to the current directory when the task has exited. Otherwise use `headroom job
-    /// fetch`.
+    /// fetch`. A task that does not write it has failed.
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here", help_heading = FILES)]
     pub(super) outputs: Vec<String>,
+    /// As --output, for a result that a task need not write
+    #[arg(long = "optional-output", value_name = "PATH", value_parser = sandbox_path, conflicts_with = "here", help_heading = FILES)]
+    pub(super) optional_outputs: Vec<String>,
     /// Report progress on standard error
     #[arg(short, long)]
     pub(crate) verbose: bool,

@@ -91,7 +91,7 @@ impl Plan {
         }
         if let Some(path) = &args.each_row {
             (plan.sweep.columns, plan.sweep.rows) =
-                rows::read(path, &args.task.command, &args.task.outputs)?;
+                rows::read(path, &args.task.command, &plan.framework.outputs)?;
         }
         (plan.policy.always, plan.policy.retries) =
             (args.restart, args.retries.unwrap_or_default());
@@ -172,7 +172,8 @@ impl Plan {
             gpu_resources: true,
             region_aware: false,
             constraints: constraint::group(&constraints, in_docker),
-            outputs: args.outputs.clone(),
+            outputs: [&args.outputs[..], &args.optional_outputs].concat(),
+            optional_outputs: args.optional_outputs.clone(),
             login: current_user(),
             request_id: uuid::Uuid::new_v4().as_u64_pair().1,
             priority: args.priority.into(),

@@ -27,12 +27,7 @@ pub(super) async fn run(
         output::note(format_args!("{} {remark}", plan.task_id));
     }
     if args.wait {
-        return wait::to_finish(
-            Target { job, task: None, is_task: false, statistics: None },
-            client,
-            output,
-        )
-        .await;
+        return wait::to_finish(Target { job, ..Target::default() }, client, output).await;
     }
     print::warn_if_it_never_starts(client, &job, output).await;
     Ok(exit::OK)

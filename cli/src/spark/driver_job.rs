@@ -26,7 +26,9 @@ const MIN_OVERHEAD_MIB: u64 = 384;
 const MAX_SUPERVISED_RETRIES: u32 = 3;
 
 const HINTS: Hints = Hints {
-    more_memory: "ask for more with --driver-memory, or for Python with --conf spark.driver.memoryOverhead=SIZE",
+    more_memory: Some(
+        "ask for more with --driver-memory, or for Python with --conf spark.driver.memoryOverhead=SIZE",
+    ),
     standard_input: "a driver gets it only with --deploy-mode client",
 };
 

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// Minimum free space for a launch, and after its input files. Running tasks need it for their checkpoints.
 pub const MIN_FREE_BYTES: u64 = 64 << 20;
-/// Begins the message of a task that was killed for that. Clients of earlier releases know it only by this.
-pub const OVER_REQUEST: &str = "it exceeded its disk request";
 /// The default floor is a twentieth of a file system, and at most this.
 const MAX_DEFAULT_FLOOR_BYTES: u64 = 5 << 30;
 const FLOOR_SHARE: u64 = 20;

@@ -58,7 +58,7 @@ pub struct FinalUsage {
     pub sampled_peak_bytes: Option<u64>,
     /// Number of processes that the kernel killed for lack of memory.
     pub oom_kills: Option<u64>,
-    /// Number of times that memory ran out at the container's own limit (cgroup v2).
+    /// Number of times that memory ran out at the container's own limit.
     #[serde(default)]
     pub limit_ooms: Option<u64>,
     /// Values that could not be read, with the reasons.
@@ -81,6 +81,13 @@ impl FinalUsage {
             cache_bytes: self.cache_bytes.max(other.cache_bytes),
             ..self
         }
+    }
+
+    /// Whether the kernel has killed a process because of a limit above the container's own. If that is not known, its own
+    /// is by far the likelier cause.
+    #[must_use]
+    pub fn has_run_out_of_memory_elsewhere(&self) -> bool {
+        self.oom_kills > Some(0) && self.limit_ooms == Some(0)
     }
 
     /// Its peak without the page cache that the kernel could have dropped. The kernel keeps no such number, so this is
@@ -117,6 +124,22 @@ impl ProcessUsage {
             read_bytes: self.read_bytes.saturating_sub(before.read_bytes),
             write_bytes: self.write_bytes.saturating_sub(before.write_bytes),
         }
+    }
+}
+
+/// What a supervisor has observed of a job's task besides its exit status. `ContainerStatus` describes the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observed {
+    pub missing_outputs: Vec<u32>,
+    pub disk_was_full: bool,
+    pub was_paused: bool,
+}
+
+impl Observed {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
     }
 }
 
@@ -157,6 +180,8 @@ pub struct Exit {
     /// Why it was not started, if that is the node's problem.
     #[serde(default)]
     pub start_failure: Option<FailureCause>,
+    #[serde(default, skip_serializing_if = "Observed::is_empty")]
+    pub observed: Observed,
 }
 
 impl Exit {
@@ -173,9 +198,7 @@ impl Exit {
             || matches!(outcome, Outcome::Exited(code) if code != 0);
         let kill_requested = ending.is_requested();
         let killed = failed && !kill_requested && usage.oom_kills.is_some_and(|kills| kills > 0);
-        // cgroup v1 does not distinguish the two. The container's own limit is by far the likelier
-        // cause.
-        let elsewhere = killed && usage.limit_ooms == Some(0);
+        let elsewhere = killed && usage.has_run_out_of_memory_elsewhere();
         let [started_unix_ms, finished_unix_ms] = unix_ms;
         Self {
             oom: killed && !elsewhere,
@@ -191,6 +214,7 @@ impl Exit {
             leftovers,
             shell_code: None,
             start_failure: None,
+            observed: Observed::default(),
         }
     }
 

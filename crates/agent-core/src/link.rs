@@ -11,6 +11,29 @@ use thiserror::Error;
 /// The first and the longest pause before connecting again.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 
+/// The longest time between two heartbeats.
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How an agent keeps its lease with an allocator that gives it up after `agent_timeout` of silence.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseTerms {
+    pub agent_timeout: Duration,
+}
+
+impl LeaseTerms {
+    #[must_use]
+    pub fn heartbeat_interval(self) -> Duration {
+        (self.agent_timeout / 8).min(MAX_HEARTBEAT_INTERVAL)
+    }
+
+    /// For a heartbeat that was `sent` then, and has come back. The rest of the timeout is for pausing the tasks, and for
+    /// clocks that differ in speed.
+    #[must_use]
+    pub fn expiry(self, sent: Duration) -> Duration {
+        sent.saturating_add(self.agent_timeout / 4 * 3)
+    }
+}
+
 /// The agent's id and own name, and the epoch of the newest allocator it has obeyed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {

@@ -1,7 +1,7 @@
 //! A task status update, as the agent stores it.
 
 use crate::{
-    exit::{Exit, FinalUsage, Outcome},
+    exit::{Exit, FinalUsage, Observed, Outcome},
     failure::FailureCause,
     termination::EndCause,
 };
@@ -49,6 +49,11 @@ pub struct StatusUpdate {
     /// Only with a preemption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction: Option<Eviction>,
+    /// Known at the end, as is the next field.
+    #[serde(default, skip_serializing_if = "Observed::is_empty")]
+    pub observed: Observed,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end_cause: Option<EndCause>,
 }
 
 /// The results of a task's checks, as its supervisor writes them to `checks.json`.
@@ -139,6 +144,8 @@ impl StatusUpdate {
             usage: None,
             cause: None,
             eviction: None,
+            observed: Observed::default(),
+            end_cause: None,
         }
     }
 
@@ -168,8 +175,13 @@ impl StatusUpdate {
     /// Without the executor's part, which may be large.
     #[must_use]
     pub fn without_executor_status(&self) -> Self {
-        let (message, usage) = (self.message.clone(), self.usage.clone());
-        Self { executor_status: Vec::new(), message, usage, ..*self }
+        Self {
+            executor_status: Vec::new(),
+            message: self.message.clone(),
+            usage: self.usage.clone(),
+            observed: self.observed.clone(),
+            ..*self
+        }
     }
 
     /// The task never started, because its executor has ended.
@@ -255,7 +267,8 @@ impl StatusUpdate {
         };
         let memory_kills = exit.usage.oom_kills.unwrap_or_default();
         let usage = Some(Box::new(exit.usage.clone()));
-        Self { exit_code, signal, memory_kills, usage, ..update }
+        let observed = exit.observed.clone();
+        Self { exit_code, signal, memory_kills, usage, observed, end_cause: exit.cause, ..update }
     }
 
     /// The state, the reason and the message. The exit code only if it is not the main process's.

@@ -213,6 +213,7 @@ impl Machine {
             }
             Command::VolumeRemoved(agent, name) => self.volume_removed(agent, &name, effects),
             Command::AgentGone(id) => self.agent_gone(now, id, effects),
+            Command::AgentHeartbeat(id, number) => self.agent_heartbeat(now, id, number, effects),
             Command::LaunchesStored(agent, tasks) => self.launches_stored(agent, &tasks, effects),
             Command::Status { agent, task, status } => {
                 self.status(now, agent, task, *status, effects)

@@ -16,11 +16,10 @@ const SIGTERM: i32 = 15;
 /// `was_requested`: whoever gets the code has had the task killed.
 #[must_use]
 pub fn of(status: &TaskStatus, was_requested: bool) -> u8 {
-    let launch_failure = || status.exit_code.map(of_exit).or(not_executed(&status.message));
     match status.reason() {
         Reason::MemoryLimit => return of_signal(SIGKILL),
         Reason::MaxCompletionTime => return TIMED_OUT,
-        Reason::LaunchFailed if let Some(code) = launch_failure() => return code,
+        Reason::LaunchFailed if let Some(code) = status.exit_code => return of_exit(code),
         _ => {}
     }
     match (status.state(), status.exit_code, status.signal.filter(|signal| *signal > 0)) {
@@ -43,16 +42,6 @@ pub fn of_signal(signal: i32) -> u8 {
 #[must_use]
 pub fn of_exit(code: i32) -> u8 {
     u8::try_from(code).unwrap_or(UNKNOWN)
-}
-
-/// Docker's runtime and older agents only have a message for a program that can't be executed.
-fn not_executed(message: &str) -> Option<u8> {
-    if !["cannot execute", "exec: "].iter().any(|words| message.contains(words)) {
-        return None;
-    }
-    let message = message.to_ascii_lowercase();
-    let is_missing = ["no such file", "not found"].iter().any(|words| message.contains(words));
-    Some(if is_missing { NO_PROGRAM } else { NOT_EXECUTABLE })
 }
 
 #[cfg(test)]

@@ -1,7 +1,12 @@
 //! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits. They are only
 //! history: forgetting one loses no result and no checkpoint.
 
-use crate::{sparse::is_default, stored::Stored};
+use crate::{
+    sparse::is_default,
+    spec::TaskSpec,
+    stored::Stored,
+    verdict::{self, Findings, Verdict},
+};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
@@ -18,6 +23,7 @@ pub const FENCE_VARIABLE: &str = "HEADROOM_FENCE";
 
 /// Attempts in one record. The last record is written again for each exit.
 const SEGMENT: usize = 32;
+const MAX_MESSAGE_BYTES: usize = 512;
 
 /// What a node says of a failure besides its [`Reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +50,44 @@ pub struct Usage {
     pub memory_kills: u64,
 }
 
+/// What a node has observed of an attempt besides its exit status. `ContainerStatus` describes the fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    pub was_warned: bool,
+    pub disk_was_full: bool,
+    pub was_paused: bool,
+    pub memory_ran_out_elsewhere: bool,
+}
+
+/// Some of a job's required outputs, by their positions. A job has at most 64.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutputSet(u64);
+
+impl OutputSet {
+    pub(crate) const NONE: Self = Self(0);
+
+    pub(crate) const fn contains(self, position: usize) -> bool {
+        position < 64 && self.0 >> position & 1 == 1
+    }
+
+    pub(crate) const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+impl FromIterator<u32> for OutputSet {
+    fn from_iter<I: IntoIterator<Item = u32>>(positions: I) -> Self {
+        let bits = positions.into_iter().filter_map(|position| 1_u64.checked_shl(position));
+        Self(bits.fold(0, |all, bit| all | bit))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MpiAbort {
+    pub rank: u32,
+    pub code: i32,
+}
+
 /// What an update says of a launch's container.
 #[derive(Clone, Debug, Default)]
 pub struct Container {
@@ -52,7 +96,9 @@ pub struct Container {
     pub time_use: Option<TimeUse>,
     pub cause: Option<Cause>,
     pub results_kept_s: Option<u64>,
-    pub was_warned: bool,
+    pub facts: Facts,
+    pub missing_outputs: OutputSet,
+    pub mpi_abort: Option<MpiAbort>,
     pub eviction: Option<Eviction>,
     /// Only if the node could run such tasks in a batch.
     pub run_ms: Option<u64>,
@@ -116,12 +162,20 @@ pub struct Attempt {
     pub has_anonymous_volumes: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub stored: Stored,
-    /// It has exited in order to start again from its checkpoint.
+    /// `state` and `reason` agree with it.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub continues: bool,
-    /// It has succeeded after the signal to save its checkpoint, so it may have stopped early.
+    pub verdict: Verdict,
+    /// Set if its interruption was one too many: how many its task has had.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub was_warned: bool,
+    pub gave_up_after: Option<u16>,
+    /// Only the verdict depends on them, so they are not stored.
+    #[serde(skip)]
+    pub facts: Facts,
+    /// A rank of a gang can succeed without them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_outputs: OutputSet,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mpi_abort: Option<MpiAbort>,
     /// It was taken for lost before its node has reported its exit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_lost: bool,
@@ -130,13 +184,6 @@ pub struct Attempt {
     /// How often its task had started before, also in attempts that the history has dropped.
     #[serde(default, skip_serializing_if = "is_default")]
     pub earlier_starts: u32,
-}
-
-/// Whether an attempt that has ended so counts as a failure of its task.
-#[must_use]
-pub const fn is_failure(state: TaskState, reason: Reason, continues: bool) -> bool {
-    matches!(state, TaskState::Failed | TaskState::Error) && !continues
-        || matches!(reason, Reason::HealthCheck | Reason::MemoryLimit)
 }
 
 impl Attempt {
@@ -172,18 +219,36 @@ impl Attempt {
             is_lent: false,
             has_anonymous_volumes: false,
             stored: Stored::default(),
-            continues: false,
-            was_warned: false,
+            verdict: Verdict::Succeeded,
+            gave_up_after: None,
+            facts: Facts::default(),
+            missing_outputs: OutputSet::NONE,
+            mpi_abort: None,
             was_lost: false,
             eviction: None,
             earlier_starts: 0,
         }
     }
 
-    /// Kills, preemptions and lost nodes are no failures.
+    pub(crate) fn set_verdict(&mut self, verdict: Verdict) {
+        self.verdict = verdict;
+        (self.state, self.reason) = verdict.status(self.state, self.reason);
+    }
+
+    pub(crate) fn set_message(&mut self, message: &str) {
+        message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut self.message);
+    }
+
+    /// Gives a verdict to a record that has none, by the state that it was stored with.
+    pub(crate) fn complete_verdict(&mut self, spec: &TaskSpec) {
+        if self.verdict == Verdict::Succeeded && self.state != TaskState::Finished {
+            self.verdict = verdict::judge(self, spec, Findings::default());
+        }
+    }
+
     #[must_use]
     pub const fn is_failure(&self) -> bool {
-        is_failure(self.state, self.reason, self.continues)
+        self.verdict.is_failure()
     }
 
     #[must_use]
@@ -192,26 +257,11 @@ impl Attempt {
     }
 
     pub(crate) const fn has_run(&self) -> bool {
-        self.started_ms.is_some() || self.exit_code.is_some() || self.signal.is_some()
+        self.started_ms.is_some() || self.has_exit_status()
     }
 
-    /// What became of it, to follow its task's name. It leaves out the message, which only the owner may see.
-    #[must_use]
-    pub fn describe(&self) -> String {
-        match (self.state, self.reason, self.signal, self.exit_code) {
-            (TaskState::Finished, ..) => "succeeded".to_owned(),
-            _ if self.continues => "exited to save a checkpoint".to_owned(),
-            (_, Reason::MemoryLimit, ..) => "ran out of memory".to_owned(),
-            (_, Reason::HealthCheck, ..) => "failed its health check".to_owned(),
-            (_, Reason::MaxCompletionTime, ..) => "exceeded its time limit".to_owned(),
-            (_, Reason::Preempted, ..) => "was preempted".to_owned(),
-            (TaskState::Lost, Reason::Reconciliation, ..) => "has an unknown result".to_owned(),
-            (TaskState::Lost, ..) => "was lost with its node".to_owned(),
-            (TaskState::Killed, ..) => "was killed".to_owned(),
-            (_, Reason::LaunchFailed, ..) | (.., None, None) => "could not start".to_owned(),
-            (.., Some(signal), _) => format!("was killed by signal {signal}"),
-            (.., Some(code)) => format!("failed with exit code {code}"),
-        }
+    pub(crate) const fn has_exit_status(&self) -> bool {
+        self.exit_code.is_some() || self.signal.is_some()
     }
 }
 
@@ -257,8 +307,11 @@ impl Attempts {
                     return false;
                 }
                 let started_ms = known.started_ms.or(attempt.started_ms);
+                // The kill of a task that had been given up is not what has stopped it.
+                let is_given_up = matches!(attempt.verdict, Verdict::Cancelled(_));
                 *known = Attempt {
                     started_ms,
+                    verdict: if is_given_up { known.verdict } else { attempt.verdict },
                     earlier_starts: known.earlier_starts,
                     was_lost: true,
                     ..attempt

@@ -5,7 +5,7 @@
 
 use crate::{
     attempt::{Attempt, Cause},
-    exit::Exit,
+    verdict::{Failure, Interruption, Verdict},
 };
 use headroom_allocator_core::time::Time;
 use std::{collections::BTreeMap, time::Duration};
@@ -105,10 +105,10 @@ impl NodeRecords {
         node.suspicion.take_if(|(_, is_start)| *is_start);
     }
 
-    pub(crate) fn note_exit(&mut self, now: Time, attempt: &Attempt, exit: Exit, ran: Duration) {
+    pub(crate) fn note_exit(&mut self, now: Time, attempt: &Attempt, ran: Duration) {
         let node = self.by_hostname.entry(attempt.hostname.clone()).or_default();
-        match exit {
-            Exit::Succeeded | Exit::Continues => {
+        match attempt.verdict {
+            Verdict::Succeeded | Verdict::Interrupted(Interruption::Checkpoint) => {
                 let successes_in_a_row = node.successes_in_a_row.saturating_add(1);
                 *node = NodeRecord {
                     has_started: true,
@@ -119,9 +119,14 @@ impl NodeRecords {
             }
             // It was launched before the node was set aside.
             _ if now < node.set_aside_until => {}
-            Exit::NotStarted { .. } => node.suspicion = Some((attempt.clone(), true)),
-            Exit::Failed => {
-                node.has_started |= attempt.exit_code.or(attempt.signal).is_some();
+            Verdict::Interrupted(Interruption::NodeNotReady | Interruption::NodeUnsuitable)
+            | Verdict::Failed(Failure::CannotStart)
+                if !attempt.has_exit_status() =>
+            {
+                node.suspicion = Some((attempt.clone(), true));
+            }
+            Verdict::Failed(failure) if !failure.is_permanent() => {
+                node.has_started |= attempt.has_exit_status();
                 node.successes_in_a_row = 0;
                 node.failures_in_a_row = node.failures_in_a_row.saturating_add(1);
                 // Only the node knows how long the launch of an earlier leader has run.
@@ -137,7 +142,7 @@ impl NodeRecords {
                     node.suspicion = Some((attempt.clone(), false));
                 }
             }
-            Exit::Displaced | Exit::Killed | Exit::Refused => {}
+            Verdict::Failed(_) | Verdict::Interrupted(_) | Verdict::Cancelled(_) => {}
         }
         self.has_suspects |= node.suspicion.is_some();
     }
@@ -199,7 +204,7 @@ mod tests {
     use headroom_allocator_core::{ids::FrameworkId, tasks::TaskState};
 
     /// The nodes that are set aside, and until which second. An exit takes a second.
-    fn set_aside(exits: &[(&str, Exit, usize)]) -> Vec<(String, u64)> {
+    fn set_aside(exits: &[(&str, Verdict, usize)]) -> Vec<(String, u64)> {
         let mut records = NodeRecords::default();
         let mut found = Vec::new();
         let all = exits.iter().flat_map(|(hostname, exit, times)| vec![(hostname, exit); *times]);
@@ -210,8 +215,7 @@ mod tests {
                 Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
             records.note_exit(
                 now,
-                &Attempt { hostname: (*hostname).into(), ..attempt },
-                *exit,
+                &Attempt { hostname: (*hostname).into(), verdict: *exit, ..attempt },
                 Duration::ZERO,
             );
             found.extend(records.judge(now, (1, "ann"), BTreeMap::new));
@@ -242,8 +246,11 @@ mod tests {
 
     #[test]
     fn a_node_is_set_aside_only_if_another_one_does_better() {
-        let (good, bad, no_start) =
-            (Exit::Succeeded, Exit::Failed, Exit::NotStarted { is_passing: false });
+        let (good, bad, no_start) = (
+            Verdict::Succeeded,
+            Verdict::Failed(Failure::ExitCode),
+            Verdict::Interrupted(Interruption::NodeUnsuitable),
+        );
         assert_eq!(set_aside(&[("a", bad, 50), ("b", bad, 50), ("c", no_start, 50)]), []);
         assert_eq!(set_aside(&[("a", good, 1), ("b", good, 9), ("a", bad, 19)]), []);
         assert_eq!(set_aside(&[("a", no_start, 1), ("b", good, 1)]), [("a".to_owned(), 61)]);

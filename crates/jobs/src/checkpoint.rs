@@ -3,11 +3,13 @@
 //! It is saved at intervals while the task runs, and once more from the sandbox when the task has been stopped from
 //! outside or has asked for that. So nobody who needs the resources back waits for it.
 
-use crate::{attempt::Attempt, exit::Exit, sparse::is_default, stored::Archive};
-use headroom_allocator_core::{
-    ids::{AgentId, TaskHandle},
-    tasks::Reason,
+use crate::{
+    attempt::Attempt,
+    sparse::is_default,
+    stored::Archive,
+    verdict::{Failure, Interruption, Verdict},
 };
+use headroom_allocator_core::ids::{AgentId, TaskHandle};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -56,7 +58,7 @@ impl Checkpoint {
 pub struct Awaited {
     pub handle: TaskHandle,
     pub agent: AgentId,
-    /// The task has exited with [`EXIT_CODE`].
+    /// The task has exited with [`EXIT_CODE`], so it is not in the middle of a save.
     pub is_requested: bool,
 }
 
@@ -107,9 +109,6 @@ pub struct Checkpoints {
     pub warning: String,
     #[serde(skip_serializing_if = "is_default")]
     pub fallback: Option<Fallback>,
-    /// As [`Attempt::was_warned`] of its last attempt.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) is_kept_after_success: bool,
     /// There were more than those in `saved`.
     #[serde(skip_serializing_if = "is_default")]
     had_more: bool,
@@ -163,23 +162,26 @@ impl Checkpoints {
 
     /// Takes an attempt's exit. `is_stopped`: a user has cancelled or restarted its task. Returns whether a failure is
     /// put down to a torn checkpoint, and so uses no retry.
-    pub(crate) fn exited(&mut self, attempt: &Attempt, exit: Exit, is_stopped: bool) -> bool {
-        self.is_kept_after_success = attempt.was_warned;
-        let is_saved = is_stopped
-            || attempt.was_warned
-            || matches!(exit, Exit::Displaced | Exit::Killed | Exit::Continues)
-            || attempt.exit_code == Some(EXIT_CODE)
-            || attempt.cause == Some(crate::attempt::Cause::DiskLimit)
-            || matches!(
-                attempt.reason,
-                Reason::MaxCompletionTime
-                    | Reason::MemoryLimit
-                    | Reason::Preempted
-                    | Reason::AgentDraining
-            );
+    pub(crate) fn exited(&mut self, attempt: &Attempt, is_stopped: bool) -> bool {
+        use Failure as F;
+        let is_saved = match attempt.verdict {
+            // What the task has written may be cut short, and would replace a good checkpoint.
+            Verdict::Interrupted(Interruption::DiskFull) => false,
+            _ if is_stopped || attempt.exit_code == Some(EXIT_CODE) => true,
+            Verdict::Succeeded => false,
+            Verdict::Failed(failure) => matches!(
+                failure,
+                F::TimeLimit | F::StoppedEarly | F::MemoryLimit | F::MemoryGrowth | F::DiskLimit
+            ),
+            Verdict::Interrupted(_) | Verdict::Cancelled(_) => true,
+        };
         // The sandbox of a task that has not started may have only a part of the last checkpoint.
         self.awaited = if is_saved && attempt.has_run() { Awaited::of(attempt) } else { None };
-        exit == Exit::Failed && !is_saved && self.note_failed_start(attempt)
+        let has_crashed = matches!(
+            attempt.verdict,
+            Verdict::Failed(F::ExitCode | F::Signal | F::MissingOutput | F::HealthCheck)
+        );
+        has_crashed && !is_saved && self.note_failed_start(attempt)
     }
 
     fn note_failed_start(&mut self, attempt: &Attempt) -> bool {
@@ -234,11 +236,13 @@ mod tests {
 
     /// What the attempts of a task that always fails start from, until a failure counts.
     fn starts(checkpoints: &mut Checkpoints) -> String {
-        let failure = Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
+        let mut failure =
+            Attempt::new("t".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
+        failure.verdict = Verdict::Failed(Failure::ExitCode);
         let mut starts = String::new();
         loop {
             starts += checkpoints.current().map_or("-", |it| &it.archive.id);
-            if !checkpoints.exited(&failure, Exit::Failed, false) {
+            if !checkpoints.exited(&failure, false) {
                 return starts;
             }
         }

@@ -3,6 +3,7 @@
 
 mod checkpoints;
 mod exits;
+pub(crate) mod findings;
 mod launches;
 mod moves;
 mod nodes;
@@ -90,7 +91,13 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
     let backoffs =
         job.controller.waits.values().map(|wait| wait.not_before).filter(|time| *time > now);
     let next_poll = needs_poll(job, cx, &due).then_some(job.controller.next_poll);
-    backoffs.chain(next_run).chain(next_poll).chain(job.controller.lease_expires).min()
+    let next_preemption = Some(job.controller.preempts_from).filter(|time| *time > now);
+    backoffs
+        .chain(next_preemption)
+        .chain(next_run)
+        .chain(next_poll)
+        .chain(job.controller.lease_expires)
+        .min()
 }
 
 /// An agent that returns names its exits before it sends their updates, by which the core learns of them.

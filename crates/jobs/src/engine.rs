@@ -4,6 +4,7 @@
 mod changes;
 mod controls;
 mod dependencies;
+mod failed_dependency;
 mod inputs;
 mod resolve;
 mod retention;
@@ -26,7 +27,6 @@ use crate::{
     context::{Action, Context, Event, Now},
     controller::{self, updates},
     job::{Job, Status},
-    lent_sizes,
     limits::Limits,
     spec::Kind,
     starvation::Moves,
@@ -474,7 +474,7 @@ fn of_task(state: &State, task: &Task, attempt: Attempt) -> Attempt {
         request: task.request.amounts,
         is_lent: task.revocable,
         message: match task.is_killed_for_memory() && attempt.reason == Reason::Preempted {
-            true => lent_sizes::MADE_ROOM.to_owned(),
+            true => controller::findings::MADE_ROOM.to_owned(),
             false => attempt.message.clone(),
         },
         ..attempt

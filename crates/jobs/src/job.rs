@@ -5,6 +5,8 @@ mod backlog;
 mod dependency;
 mod files;
 mod launch;
+mod migrate_verdicts;
+mod outputs;
 pub mod pool;
 mod record;
 mod result;
@@ -15,6 +17,7 @@ pub use backlog::Backlog;
 pub use dependency::{Dependency, Input};
 pub use launch::Launch;
 pub(crate) use launch::{Handover, Kill};
+pub use outputs::OutputPath;
 pub use record::{Header, Status, Summary};
 pub use result::JobResult;
 
@@ -110,6 +113,9 @@ pub(crate) struct ControllerState {
     pub(crate) trial_failure: Option<String>,
     pub(crate) peers: (Peers, Time),
     pub(crate) reported_failing: Option<Time>,
+    /// Its tasks have failed soon after their starts, so it preempts nobody for this long, until `preempts_from`.
+    pub(crate) preemption_backoff: Duration,
+    pub(crate) preempts_from: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -412,10 +418,8 @@ impl Job {
     /// Gives a task its result. A task of an array keeps nothing else, but for the checkpoints that a retry goes on from.
     pub(crate) fn finish_task(&mut self, position: usize, outcome: Outcome) {
         let (phase, before) = (Phase::Finished(outcome), self.tasks.get(position));
-        let checkpoints = before
-            .checkpoints
-            .clone()
-            .filter(|it| outcome != Outcome::Succeeded || it.is_kept_after_success);
+        let checkpoints =
+            if outcome == Outcome::Succeeded { None } else { before.checkpoints.clone() };
         let task = match self.spec.array() {
             Some(_) => Task { checkpoints, ..Task::new(phase) },
             None => Task { phase, stop: None, cron: None, checkpoints, ..before.clone() },

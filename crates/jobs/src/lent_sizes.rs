@@ -6,15 +6,14 @@
 use crate::{
     attempt::Attempt,
     context::Context,
-    diagnosis::Cause,
-    exit::Exit,
     job::Job,
     sizing::{
-        OUTGROWN, Pace, Seen,
+        Pace, Seen,
         growth::{Growth, MAX_MEMORY_MOVES, Stopped},
         siblings::{LEAST_LENT_CPUS, Success},
     },
     spec::TaskSpec,
+    verdict::MemoryBound,
 };
 use headroom_allocator_core::{
     MEMORY_WINDOW,
@@ -32,12 +31,6 @@ const FIRST_STARTS: usize = 4;
 const START_TIME: Duration = Duration::from_secs(2);
 /// The CPU time of a shorter run says nothing about how many can share a CPU.
 const MIN_RUN_MS: u64 = 1_000;
-/// Backfill and operators count on a time limit, so it is not extended. A starved task starts again so often instead.
-const MAX_STARVED_TIMEOUTS: usize = 2;
-
-pub(crate) const MADE_ROOM: &str =
-    "it or other lent tasks have grown beyond what their node or a limit of their user leaves";
-const STARVED: &str = "it has reached its time limit while other work had the CPUs";
 
 fn units(milli: u64) -> f64 {
     milli as f64 / 1e3
@@ -102,19 +95,13 @@ pub(crate) fn max_memory_mib(
     position: usize,
 ) -> Option<f64> {
     let agent = cx.state().agents.get(offer.agent)?;
-    let grows = job.spec().task(position).has_default_memory
-        && offer.revocable
-        && agent.report.measures_need;
+    let grows = job.spec().task(position).has_default_memory && offer.revocable;
     grows.then(|| cx.state().max_lent(agent).memory_mib())
 }
 
 /// Whether an attempt had the limit of [`max_memory_mib`].
-pub(crate) fn could_grow(spec: &TaskSpec, cx: &Context<'_>, attempt: &Attempt) -> bool {
-    let agent = attempt.agent.and_then(|id| cx.state().agents.get(id));
-    spec.has_default_memory
-        && spec.limit_memory_mib.is_none()
-        && attempt.is_lent
-        && agent.is_some_and(|agent| agent.report.measures_need)
+pub(crate) const fn could_grow(spec: &TaskSpec, attempt: &Attempt) -> bool {
+    spec.has_default_memory && spec.limit_memory_mib.is_none() && attempt.is_lent
 }
 
 /// The CPUs that a task has used or waited for in the last step.
@@ -186,40 +173,39 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
     }
 }
 
-/// Learns from an attempt of the task at `position`, before that is stored. Returns what its exit means, if memory
-/// changes that.
+/// Learns from an attempt of the task at `position`, before that has a verdict.
 pub(crate) fn exited(
     job: &mut Job,
     cx: &Context<'_>,
     position: usize,
     attempt: &mut Attempt,
     growth: Option<Growth>,
-) -> Option<Exit> {
+) -> MemoryBound {
     if !attempt.is_lent || !job.has_spec() {
-        return None;
+        return MemoryBound::Own;
     }
     attempt.request = job.request(position);
-    if attempt.reason == Reason::MaxCompletionTime {
-        excuse_timeout(job, job.spec().task(position), attempt);
-    }
     let seen_mib = growth.map(|growth| growth.peak_mib);
-    let peak_mib = attempt.usage.peak_memory_mib.into_iter().chain(seen_mib).reduce(f64::max)?;
-    if attempt.state == TaskState::Finished {
-        note_success(job, cx, attempt, peak_mib, growth);
-        return None;
-    }
+    let peak_mib = attempt.usage.peak_memory_mib.into_iter().chain(seen_mib).reduce(f64::max);
+    let Some((peak_mib, framework)) = peak_mib.zip(job.framework) else { return MemoryBound::Own };
     let spec = Arc::clone(job.spec());
     let one = spec.task(position);
-    let could_grow = could_grow(one, cx, attempt);
-    let was_killed = could_grow && attempt.usage.memory_kills > 0 && attempt.is_failure();
+    let has_memory_kill = attempt.usage.memory_kills > 0;
+    if attempt.state == TaskState::Finished && (!has_memory_kill || one.is_pool) {
+        note_success(job, cx, attempt, peak_mib, growth);
+        return MemoryBound::Own;
+    }
+    let could_grow = could_grow(one, attempt);
+    let has_exited = matches!(attempt.state, TaskState::Finished | TaskState::Failed);
+    let was_killed = could_grow && has_memory_kill && has_exited;
     if !(was_killed || attempt.reason == Reason::Preempted) {
-        return None;
+        return MemoryBound::Own;
     }
     let limit_mib = match one.limit_memory_mib {
         None if could_grow => f64::MAX,
         limit_mib => limit_mib.unwrap_or_else(|| attempt.request.memory_mib()),
     };
-    let most = cx.state().most_lent_memory(job.framework?, &anywhere(job, position));
+    let most = cx.state().most_lent_memory(framework, &anywhere(job, position));
     let first_capacity_mib =
         growth.map_or(f64::MAX, |it| it.first_capacity_mib).min(units(most.ceiling));
     let stopped = Stopped {
@@ -235,8 +221,8 @@ pub(crate) fn exited(
     if could_grow
         && (stopped.has_outgrown_all() && (has_outgrown || was_killed) || moves > MAX_MEMORY_MOVES)
     {
-        fail(attempt, &stopped, most.is_limited);
-        return Some(Exit::Refused);
+        attempt.set_message(&describe_growth(&stopped, most.is_limited));
+        return MemoryBound::Outgrown;
     }
     // Without its siblings' sizes, a task within its request starts with that anyway.
     if peak_mib > attempt.request.memory_mib() || was_killed || packed(job, cx).is_some() {
@@ -246,12 +232,7 @@ pub(crate) fn exited(
             task.moves_for_memory = moves.min(MAX_MEMORY_MOVES);
         });
     }
-    if was_killed {
-        attempt.state = TaskState::Killed;
-        attempt.reason = Reason::Preempted;
-        MADE_ROOM.clone_into(&mut attempt.message);
-    }
-    None
+    if could_grow { MemoryBound::Lendable } else { MemoryBound::Own }
 }
 
 fn anywhere(job: &Job, position: usize) -> Request {
@@ -260,28 +241,14 @@ fn anywhere(job: &Job, position: usize) -> Request {
     Request { nodes: Some(Arc::new(nodes)), ..Request::default() }
 }
 
-fn fail(attempt: &mut Attempt, stopped: &Stopped, is_limited: bool) {
+fn describe_growth(stopped: &Stopped, is_limited: bool) -> String {
     let bound_mib = stopped.bound();
     let cause = match (stopped.has_outgrown_all(), is_limited) {
         (true, true) => format!("a limit of its user or role allows {bound_mib:.0} MiB"),
         (true, false) => format!("no node lends it more than {bound_mib:.0} MiB"),
         (false, _) => format!("has moved for memory {MAX_MEMORY_MOVES} times"),
     };
-    attempt.state = TaskState::Failed;
-    attempt.reason = Reason::MemoryLimit;
-    attempt.message = format!("{OUTGROWN} {:.0} MiB, and {cause}", stopped.peak);
-}
-
-/// Makes a preemption of a timeout that other work has caused.
-fn excuse_timeout(job: &Job, spec: &TaskSpec, attempt: &mut Attempt) {
-    let cause = job.times_of(attempt).and_then(|times| times.diagnose()).map(|it| it.cause);
-    let earlier = job.attempts.of_task(&attempt.task_id).filter(|it| it.message == STARVED);
-    if cause == Some(Cause::BusyCpus) && !spec.no_requeue && earlier.count() < MAX_STARVED_TIMEOUTS
-    {
-        attempt.state = TaskState::Killed;
-        attempt.reason = Reason::Preempted;
-        STARVED.clone_into(&mut attempt.message);
-    }
+    format!("it has grown to {:.0} MiB, and {cause}", stopped.peak)
 }
 
 fn note_success(

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod attempt;
+mod backoff;
 pub mod bad_nodes;
 pub mod calls;
 pub mod checkpoint;
@@ -15,9 +16,9 @@ pub mod data_location;
 pub mod diagnosis;
 pub mod engine;
 pub mod error;
-mod exit;
 mod expiry;
 pub mod indices;
+pub mod interruptions;
 pub mod job;
 pub mod kinds;
 mod lent_ports;
@@ -33,3 +34,4 @@ pub mod spec;
 mod starvation;
 pub mod stored;
 pub mod task;
+pub mod verdict;

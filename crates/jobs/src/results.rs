@@ -8,6 +8,7 @@ pub use manifest::{Gap, Manifest, Readiness};
 use crate::{
     attempt::Attempt,
     sparse::is_default,
+    spec::TaskSpec,
     stored::{Archive, Reupload},
 };
 use headroom_allocator_core::{
@@ -142,7 +143,7 @@ impl TaskResult {
     /// As much of its attempt as it has itself.
     #[must_use]
     pub fn to_attempt(&self) -> Attempt {
-        Attempt {
+        let mut attempt = Attempt {
             handle: Some(self.handle),
             agent: Some(self.agent),
             hostname: self.hostname.clone(),
@@ -150,7 +151,9 @@ impl TaskResult {
             is_lent: self.is_lent,
             exit_code: self.is_success().then_some(0),
             ..Attempt::new(self.task_id.clone(), self.framework, self.state, self.finished_ms)
-        }
+        };
+        attempt.complete_verdict(&TaskSpec::default());
+        attempt
     }
 
     #[must_use]

@@ -17,8 +17,6 @@ pub const LEAST_CPUS: f64 = 0.01;
 pub const LEAST_MEMORY_MIB: f64 = 16.0;
 /// A run gets so much more memory than the last one had if that ended for it.
 pub const GROWTH: f64 = 2.0;
-/// The start of the message of a task without a size that could grow no further.
-pub const OUTGROWN: &str = "it has grown to";
 
 /// How fast sizes follow.
 #[derive(Clone, Copy, Debug)]

@@ -105,6 +105,9 @@ pub struct TaskSpec {
     pub no_requeue: bool,
     /// If this signal kills it, it starts again as after a preemption.
     pub requeue_signal: Option<i32>,
+    /// If this signal kills it, it has exceeded a time limit that it enforces itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_limit_signal: Option<i32>,
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint: Option<CheckpointSpec>,
     pub max_running: Option<usize>,
@@ -282,6 +285,17 @@ impl JobSpec {
     #[must_use]
     pub fn hands_over(&self) -> bool {
         self.gang.is_none() && self.array().is_none() && self.tasks.iter().any(|one| one.always)
+    }
+
+    /// Whether the task starts again when its node is given up, and must not run beside that start. A service serves on,
+    /// and a task with a requeue signal stops its earlier start itself.
+    #[must_use]
+    pub fn needs_lease(&self, position: usize) -> bool {
+        let task = self.task(position);
+        let has_retries =
+            task.retries > 0 || self.gang.as_ref().is_some_and(|it| it.max_restarts > 0);
+        let is_service = task.always || !task.service.name.is_empty();
+        (!task.no_requeue || has_retries) && !is_service && task.requeue_signal.is_none()
     }
 
     pub(crate) fn has_checkpoints(&self) -> bool {

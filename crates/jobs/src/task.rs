@@ -1,7 +1,7 @@
 //! The progress of a job's tasks. A task that only waits, or has only a result, takes one byte.
 
 use crate::sparse::is_default;
-use crate::{checkpoint::Checkpoints, spec::TaskSpec};
+use crate::{checkpoint::Checkpoints, interruptions::Interruptions, spec::TaskSpec};
 use headroom_allocator_core::{
     ids::{AgentId, TaskHandle},
     resources::Amounts,
@@ -86,6 +86,8 @@ pub struct Task {
     pub counted_failures: u32,
     #[serde(skip_serializing_if = "is_default")]
     pub failures: Option<Failures>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub interruptions: Interruptions,
     /// The least that it requests since it has run out of memory, or had to leave a node.
     #[serde(skip_serializing_if = "is_default")]
     pub grown_memory_mib: Option<f64>,
@@ -125,6 +127,7 @@ impl Task {
             stop: None,
             counted_failures: 0,
             failures: None,
+            interruptions: Interruptions::NONE,
             grown_memory_mib: None,
             moves_for_memory: 0,
             unstartable_on: Vec::new(),
@@ -189,6 +192,7 @@ impl Task {
     pub(crate) fn reset(&mut self) {
         self.counted_failures = 0;
         self.failures = None;
+        self.interruptions = Interruptions::NONE;
         self.moves_for_memory = 0;
         self.unstartable_on.clear();
         self.banned_on.clear();

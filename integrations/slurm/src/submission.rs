@@ -399,7 +399,6 @@ fn framework(
             request.shape.memory.map_or(NO_LIMIT_MIB, |_| summary.memory_mib as f64),
         ),
         kill_grace_ms: Some(KILL_WAIT_S * 1_000),
-        fails_on_memory_kill: true,
         starts_containers: true,
         preemption_notice: request.no_requeue,
         warning: request.warning.map(|it| v1::Warning {
@@ -431,6 +430,7 @@ fn framework(
         max_running: spec.summary.max_running,
         no_requeue: request.no_requeue,
         requeue_signal: spec::REQUEUE as i32,
+        time_limit_signal: spec::TIMED_OUT as i32,
         with_job_variables: true,
         has_default_memory: request.shape.memory.is_none(),
         holds_request: request.shape.is_exclusive,

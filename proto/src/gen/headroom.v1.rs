@@ -1332,6 +1332,22 @@ pub struct JobContext {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// The outputs that the task has to write. ContainerStatus.missing_outputs names those that it has not.
+    #[prost(message, repeated, tag = "8")]
+    pub required_outputs: ::prost::alloc::vec::Vec<OutputPath>,
+    /// The allocator starts the task again when it gives up on its node. So a task that can write outside of its sandbox is
+    /// paused while the node has no lease (see AgentHeartbeat).
+    #[prost(bool, tag = "9")]
+    pub needs_lease: bool,
+}
+/// An output of one task, with the cells of its row filled in.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OutputPath {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// Empty: the output has no wildcards.
+    #[prost(string, tag = "2")]
+    pub glob: ::prost::alloc::string::String,
 }
 /// A server for MPICH's process management interface, which runs beside a task and for as long as that does. After
 /// MPI_Abort the task fails with the exit code of the abort.
@@ -1672,7 +1688,7 @@ pub struct ContainerStatus {
     /// As `cpu_seconds`: how long its threads have waited for a CPU.
     #[prost(double, optional, tag = "20")]
     pub cpu_wait_seconds: ::core::option::Option<f64>,
-    /// Only with a success: the task had got the signal that asks it to save its checkpoint.
+    /// Only with the task's end: it had got the signal of TaskInfo.warning.
     #[prost(bool, tag = "21")]
     pub was_warned: bool,
     /// It was preempted because the node's disk was full, and held so much of that.
@@ -1687,6 +1703,28 @@ pub struct ContainerStatus {
     /// Only with the end of a job's task that has run through a step of its agent.
     #[prost(message, optional, boxed, tag = "25")]
     pub time_use: ::core::option::Option<::prost::alloc::boxed::Box<TimeUse>>,
+    /// Only after an exit with code 0: positions in JobContext.required_outputs.
+    #[prost(uint32, repeated, tag = "26")]
+    pub missing_outputs: ::prost::alloc::vec::Vec<u32>,
+    /// The node's disk was full at a time when that may have failed the task, or cut one of its outputs short.
+    #[prost(bool, tag = "27")]
+    pub disk_was_full: bool,
+    /// The task was paused, because its node had no lease.
+    #[prost(bool, tag = "28")]
+    pub was_paused: bool,
+    /// With `memory_kills`: memory ran out on the node or for all lent tasks, and not at the task's own limit.
+    #[prost(bool, tag = "29")]
+    pub memory_ran_out_elsewhere: bool,
+    #[prost(message, optional, tag = "30")]
+    pub mpi_abort: ::core::option::Option<MpiAbort>,
+}
+/// A rank of the task's gang has called MPI_Abort.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MpiAbort {
+    #[prost(uint32, tag = "1")]
+    pub rank: u32,
+    #[prost(int32, tag = "2")]
+    pub code: i32,
 }
 /// Where the time of an attempt went, in milliseconds. The parts from `computing_ms` to `asleep_ms` add up to its run
 /// time; threads that are active at once share that in proportion. Unset: it was not measured.
@@ -1764,6 +1802,9 @@ pub struct BatchTask {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Empty: those of JobContext.
+    #[prost(message, repeated, tag = "4")]
+    pub required_outputs: ::prost::alloc::vec::Vec<OutputPath>,
 }
 /// Times are in milliseconds since 1970.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3732,7 +3773,7 @@ pub mod inputs_server {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentMessage {
-    #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 20")]
+    #[prost(oneof = "agent_message::Message", tags = "1, 2, 3, 4, 5, 6, 7, 20, 21")]
     pub message: ::core::option::Option<agent_message::Message>,
 }
 /// Nested message and enum types in `AgentMessage`.
@@ -3759,6 +3800,8 @@ pub mod agent_message {
         VolumeDestroyed(super::VolumeDestroyed),
         #[prost(message, tag = "20")]
         FromExecutor(super::ExecutorMessage),
+        #[prost(message, tag = "21")]
+        Heartbeat(super::AgentHeartbeat),
     }
 }
 /// Registers the agent and describes its node.
@@ -4039,6 +4082,9 @@ pub struct NodeReport {
     /// Its tasks have TaskReport.needed_memory_mib.
     #[prost(bool, tag = "27")]
     pub measures_need: bool,
+    /// A hard limit that the node's operator has put on the cgroup of lent tasks. The allocator lends no more than this.
+    #[prost(uint64, optional, tag = "28")]
+    pub max_lent_memory_mib: ::core::option::Option<u64>,
 }
 /// A SandboxImage in a node's cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4268,7 +4314,7 @@ pub struct FileEntry {
 pub struct AllocatorMessage {
     #[prost(
         oneof = "allocator_message::Message",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33"
     )]
     pub message: ::core::option::Option<allocator_message::Message>,
 }
@@ -4318,6 +4364,8 @@ pub mod allocator_message {
         DeleteSandboxes(super::DeleteSandboxes),
         #[prost(message, tag = "32")]
         CopyImage(super::CopyImage),
+        #[prost(message, tag = "33")]
+        Heartbeat(super::AgentHeartbeat),
     }
 }
 /// Their job was deleted. An agent that misses this keeps them until they expire.
@@ -4502,6 +4550,17 @@ pub struct Welcome {
     /// machines, also if the agent needed no key because it runs beside the allocator.
     #[prost(bool, tag = "4")]
     pub is_closed: bool,
+    /// The allocator gives up on an agent of which it has heard nothing for so long.
+    #[prost(uint64, tag = "5")]
+    pub agent_timeout_ms: u64,
+}
+/// The agent sends one several times in each `agent_timeout_ms`, and the allocator returns it. The answer is a lease: no
+/// task of the node starts again elsewhere until that timeout has passed since `sent_ms`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AgentHeartbeat {
+    /// By the node's own clock.
+    #[prost(uint64, tag = "1")]
+    pub sent_ms: u64,
 }
 /// The agent is a member. From now on, it only obeys allocators that prove the cluster's key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5559,7 +5618,7 @@ pub struct FrameworkInfo {
     /// The caller's user on its own machine. It owns the job if the cluster is open and cannot tell who calls.
     #[prost(string, tag = "18")]
     pub login: ::prost::alloc::string::String,
-    /// Paths in each task's sandbox that are the job's results, at most 64.
+    /// Paths in each task's sandbox that are the job's results, at most 64. A task that does not write one has failed.
     #[prost(string, repeated, tag = "19")]
     pub outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Among the batch jobs of one owner and role, the highest gets resources first; among equals, the oldest.
@@ -5572,6 +5631,9 @@ pub struct FrameworkInfo {
     /// For a job whose client launches its tasks: URIs from Inputs.PutInput that stay until it has finished. At most 128.
     #[prost(string, repeated, tag = "22")]
     pub inputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of `outputs` that a task need not write.
+    #[prost(string, repeated, tag = "23")]
+    pub optional_outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What somebody wants to run until they say otherwise.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5845,6 +5907,9 @@ pub struct JobTask {
     /// that has calls for, and `retries` are those of each call.
     #[prost(bool, tag = "44")]
     pub is_pool: bool,
+    /// If this signal ends its main process, it has exceeded a time limit that it enforces itself. 0: none does.
+    #[prost(int32, tag = "45")]
+    pub time_limit_signal: i32,
 }
 /// How the instances of a service are restarted, replaced and placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12476,7 +12541,8 @@ pub struct JobRecord {
     /// As in SubmitJobRequest.
     #[prost(string, repeated, tag = "26")]
     pub columns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many of its successful attempts had a process killed for lack of memory.
+    /// How many of its successful attempts had a process killed for lack of memory. Such a kill fails an attempt, so only
+    /// jobs that ran under 0.13 or earlier have any.
     #[prost(uint32, tag = "27")]
     pub memory_kills: u32,
     /// How often a gang has started again after a failure.
@@ -12503,6 +12569,9 @@ pub struct JobRecord {
     pub task_resources: ::core::option::Option<Resources>,
     #[prost(bool, tag = "37")]
     pub revocable: bool,
+    /// As in FrameworkInfo.
+    #[prost(string, repeated, tag = "42")]
+    pub optional_outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Numbers of tasks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12599,6 +12668,22 @@ pub struct TaskAttempt {
     /// While it runs, this is as of its node's last report, as are its CPU time and peak memory.
     #[prost(message, optional, boxed, tag = "26")]
     pub time_use: ::core::option::Option<::prost::alloc::boxed::Box<TimeUse>>,
+    /// Set once it has exited, as are the next three.
+    #[prost(enumeration = "Verdict", tag = "27")]
+    pub verdict: i32,
+    /// Unset for a success.
+    #[prost(enumeration = "ExitCause", tag = "28")]
+    pub exit_cause: i32,
+    /// The cause in words, to follow the task's ID: "exceeded its time limit". For the job's owner and operators, it includes
+    /// what `message` adds.
+    #[prost(string, tag = "29")]
+    pub description: ::prost::alloc::string::String,
+    /// What to change. Empty: there is no general advice.
+    #[prost(string, tag = "30")]
+    pub advice: ::prost::alloc::string::String,
+    /// As in ContainerStatus.
+    #[prost(message, optional, tag = "31")]
+    pub mpi_abort: ::core::option::Option<MpiAbort>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskRecord {
@@ -12796,6 +12881,10 @@ pub struct GetJobResponse {
     /// With `with_specification`, for a job of which several tasks have started.
     #[prost(message, optional, boxed, tag = "7")]
     pub statistics: ::core::option::Option<::prost::alloc::boxed::Box<TaskStatistics>>,
+    /// Not empty: the job cannot start, because a job that it waits for, perhaps through others, has failed or was cancelled.
+    /// It says which one and why, and follows the job's name. The job stays queued for a retry of that one.
+    #[prost(string, tag = "8")]
+    pub failed_dependency: ::prost::alloc::string::String,
 }
 /// Of the last attempts of a job's tasks.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -13172,6 +13261,156 @@ impl JobState {
             "JOB_STATE_SUCCEEDED" => Some(Self::Succeeded),
             "JOB_STATE_FAILED" => Some(Self::Failed),
             "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// What an attempt's exit means for its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Verdict {
+    Unspecified = 0,
+    /// it exited with code 0, and nothing is known to be missing or cut short
+    Succeeded = 1,
+    /// by its program, its input or its own limits; it uses a retry
+    Failed = 2,
+    /// by the cluster, an owner or another user; it starts again without a retry
+    Interrupted = 3,
+    Cancelled = 4,
+}
+impl Verdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VERDICT_UNSPECIFIED",
+            Self::Succeeded => "VERDICT_SUCCEEDED",
+            Self::Failed => "VERDICT_FAILED",
+            Self::Interrupted => "VERDICT_INTERRUPTED",
+            Self::Cancelled => "VERDICT_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "VERDICT_SUCCEEDED" => Some(Self::Succeeded),
+            "VERDICT_FAILED" => Some(Self::Failed),
+            "VERDICT_INTERRUPTED" => Some(Self::Interrupted),
+            "VERDICT_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Why an attempt has not succeeded. docs/reference/jobs.md describes each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ExitCause {
+    Unspecified = 0,
+    /// Failures.
+    ExitCode = 1,
+    Signal = 2,
+    MissingOutput = 3,
+    TimeLimit = 4,
+    StoppedEarly = 5,
+    MemoryLimit = 6,
+    MemoryGrowth = 7,
+    DiskLimit = 8,
+    HealthCheck = 9,
+    MpiAbort = 10,
+    CannotStart = 11,
+    InvalidTask = 12,
+    /// Interruptions.
+    Preempted = 30,
+    Drained = 31,
+    NodeLost = 32,
+    NodeRestarted = 33,
+    SupervisorLost = 34,
+    ExitUnknown = 35,
+    Paused = 36,
+    DiskFull = 37,
+    NodeOutOfMemory = 38,
+    Starved = 39,
+    NodeNotReady = 40,
+    NodeUnsuitable = 41,
+    Checkpoint = 42,
+    Requeued = 43,
+    /// Cancellations.
+    KilledByUser = 60,
+    StoppedByJob = 61,
+}
+impl ExitCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "EXIT_CAUSE_UNSPECIFIED",
+            Self::ExitCode => "EXIT_CAUSE_EXIT_CODE",
+            Self::Signal => "EXIT_CAUSE_SIGNAL",
+            Self::MissingOutput => "EXIT_CAUSE_MISSING_OUTPUT",
+            Self::TimeLimit => "EXIT_CAUSE_TIME_LIMIT",
+            Self::StoppedEarly => "EXIT_CAUSE_STOPPED_EARLY",
+            Self::MemoryLimit => "EXIT_CAUSE_MEMORY_LIMIT",
+            Self::MemoryGrowth => "EXIT_CAUSE_MEMORY_GROWTH",
+            Self::DiskLimit => "EXIT_CAUSE_DISK_LIMIT",
+            Self::HealthCheck => "EXIT_CAUSE_HEALTH_CHECK",
+            Self::MpiAbort => "EXIT_CAUSE_MPI_ABORT",
+            Self::CannotStart => "EXIT_CAUSE_CANNOT_START",
+            Self::InvalidTask => "EXIT_CAUSE_INVALID_TASK",
+            Self::Preempted => "EXIT_CAUSE_PREEMPTED",
+            Self::Drained => "EXIT_CAUSE_DRAINED",
+            Self::NodeLost => "EXIT_CAUSE_NODE_LOST",
+            Self::NodeRestarted => "EXIT_CAUSE_NODE_RESTARTED",
+            Self::SupervisorLost => "EXIT_CAUSE_SUPERVISOR_LOST",
+            Self::ExitUnknown => "EXIT_CAUSE_EXIT_UNKNOWN",
+            Self::Paused => "EXIT_CAUSE_PAUSED",
+            Self::DiskFull => "EXIT_CAUSE_DISK_FULL",
+            Self::NodeOutOfMemory => "EXIT_CAUSE_NODE_OUT_OF_MEMORY",
+            Self::Starved => "EXIT_CAUSE_STARVED",
+            Self::NodeNotReady => "EXIT_CAUSE_NODE_NOT_READY",
+            Self::NodeUnsuitable => "EXIT_CAUSE_NODE_UNSUITABLE",
+            Self::Checkpoint => "EXIT_CAUSE_CHECKPOINT",
+            Self::Requeued => "EXIT_CAUSE_REQUEUED",
+            Self::KilledByUser => "EXIT_CAUSE_KILLED_BY_USER",
+            Self::StoppedByJob => "EXIT_CAUSE_STOPPED_BY_JOB",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EXIT_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "EXIT_CAUSE_EXIT_CODE" => Some(Self::ExitCode),
+            "EXIT_CAUSE_SIGNAL" => Some(Self::Signal),
+            "EXIT_CAUSE_MISSING_OUTPUT" => Some(Self::MissingOutput),
+            "EXIT_CAUSE_TIME_LIMIT" => Some(Self::TimeLimit),
+            "EXIT_CAUSE_STOPPED_EARLY" => Some(Self::StoppedEarly),
+            "EXIT_CAUSE_MEMORY_LIMIT" => Some(Self::MemoryLimit),
+            "EXIT_CAUSE_MEMORY_GROWTH" => Some(Self::MemoryGrowth),
+            "EXIT_CAUSE_DISK_LIMIT" => Some(Self::DiskLimit),
+            "EXIT_CAUSE_HEALTH_CHECK" => Some(Self::HealthCheck),
+            "EXIT_CAUSE_MPI_ABORT" => Some(Self::MpiAbort),
+            "EXIT_CAUSE_CANNOT_START" => Some(Self::CannotStart),
+            "EXIT_CAUSE_INVALID_TASK" => Some(Self::InvalidTask),
+            "EXIT_CAUSE_PREEMPTED" => Some(Self::Preempted),
+            "EXIT_CAUSE_DRAINED" => Some(Self::Drained),
+            "EXIT_CAUSE_NODE_LOST" => Some(Self::NodeLost),
+            "EXIT_CAUSE_NODE_RESTARTED" => Some(Self::NodeRestarted),
+            "EXIT_CAUSE_SUPERVISOR_LOST" => Some(Self::SupervisorLost),
+            "EXIT_CAUSE_EXIT_UNKNOWN" => Some(Self::ExitUnknown),
+            "EXIT_CAUSE_PAUSED" => Some(Self::Paused),
+            "EXIT_CAUSE_DISK_FULL" => Some(Self::DiskFull),
+            "EXIT_CAUSE_NODE_OUT_OF_MEMORY" => Some(Self::NodeOutOfMemory),
+            "EXIT_CAUSE_STARVED" => Some(Self::Starved),
+            "EXIT_CAUSE_NODE_NOT_READY" => Some(Self::NodeNotReady),
+            "EXIT_CAUSE_NODE_UNSUITABLE" => Some(Self::NodeUnsuitable),
+            "EXIT_CAUSE_CHECKPOINT" => Some(Self::Checkpoint),
+            "EXIT_CAUSE_REQUEUED" => Some(Self::Requeued),
+            "EXIT_CAUSE_KILLED_BY_USER" => Some(Self::KilledByUser),
+            "EXIT_CAUSE_STOPPED_BY_JOB" => Some(Self::StoppedByJob),
             _ => None,
         }
     }

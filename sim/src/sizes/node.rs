@@ -151,7 +151,6 @@ impl<'a> Node<'a> {
             usage: usage(self.tasks.iter().map(|task| task.cpus).sum(), self.memory_milli_mib()),
             system_forecast: usage(0.0, 0),
             owners_cpus_now_milli: Some(0),
-            measures_need: true,
             lending: self.reclaimer.is_lending(),
             ..AgentReport::default()
         }

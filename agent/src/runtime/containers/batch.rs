@@ -2,6 +2,7 @@
 //! its own. The supervisor records them in one file, which the agent reads for the container's updates.
 
 use super::{Command, ContainerSpec, Layout, SupervisorSpec};
+use crate::sandbox::archive::Selection;
 use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
 use serde::{Deserialize, Serialize};
@@ -27,11 +28,15 @@ pub struct BatchTask {
     pub argv: Vec<String>,
     /// Added to the container's.
     pub env: BTreeMap<String, String>,
+    /// Empty: the container's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub required_outputs: Vec<Selection>,
 }
 
 impl From<wire::BatchTask> for BatchTask {
-    fn from(wire::BatchTask { task_id, argv, environment }: wire::BatchTask) -> Self {
-        Self { task: task_id, argv, env: environment }
+    fn from(task: wire::BatchTask) -> Self {
+        let required_outputs = task.required_outputs.into_iter().map(Into::into).collect();
+        Self { task: task.task_id, argv: task.argv, env: task.environment, required_outputs }
     }
 }
 
@@ -69,6 +74,9 @@ impl SupervisorSpec {
         (spec.id, spec.task) = (self.spec.sandbox_name(position), one.task.clone());
         if !one.argv.is_empty() {
             spec.command = Command::Argv(one.argv.clone());
+        }
+        if let Some(job) = spec.job.as_mut().filter(|_| !one.required_outputs.is_empty()) {
+            job.required_outputs.clone_from(&one.required_outputs);
         }
         own.sandbox = layout.sandbox(spec);
         let sandbox = own.sandbox.display().to_string();

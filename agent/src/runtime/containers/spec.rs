@@ -11,6 +11,7 @@ use super::docker::{DockerContext, DockerSpec, Volume};
 use super::{Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
 use crate::cgroup::{Class, Controller};
 use crate::runtime::outputs::Rotation;
+use crate::sandbox::archive::Selection;
 use crate::sandbox::fetcher::{Fetch, Uri};
 
 /// What to run.
@@ -170,6 +171,10 @@ impl From<headroom_proto::v1::ImageMount> for ImageMount {
 pub struct JobOfTask {
     pub number: u64,
     pub outputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub required_outputs: Vec<Selection>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_lease: bool,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hostfile: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]

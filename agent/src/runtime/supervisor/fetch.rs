@@ -104,7 +104,7 @@ fn exit(plan: &Plan<'_>, result: Result<(), StartFailure>) -> ! {
 }
 
 /// The input files of a task whose unchanged copies go when it has exited.
-pub(super) struct TemporaryInputs {
+pub(crate) struct TemporaryInputs {
     uris: Vec<Uri>,
     sandbox: PathBuf,
     /// It comes back as the task has left it.
@@ -113,7 +113,7 @@ pub(super) struct TemporaryInputs {
 }
 
 impl TemporaryInputs {
-    pub(super) fn of(launch: &SupervisorSpec) -> Self {
+    pub(crate) fn of(launch: &SupervisorSpec) -> Self {
         let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
         Self {
             uris,
@@ -136,7 +136,7 @@ impl TemporaryInputs {
     }
 
     /// `dir`: that of the container. What cannot be removed goes with the sandbox.
-    pub(super) fn remove(mut self, dir: &Path) {
+    pub(crate) fn remove(mut self, dir: &Path) {
         let Some(layout) = Layout::of_container(dir) else { return };
         let kept = self.kept_paths(dir);
         for uri in &mut self.uris {

@@ -189,7 +189,7 @@ impl Members {
         let mut usage = others.fold(usage_of(first), FinalUsage::plus);
         // The outer cgroup's counters include those of its descendants.
         let of_outer = self.outer.as_ref().and_then(|outer| outer.limit_ooms().ok());
-        usage.limit_ooms = of_outer.or(usage.limit_ooms);
+        usage.limit_ooms = of_outer.max(usage.limit_ooms);
         usage
     }
 }

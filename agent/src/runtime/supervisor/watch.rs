@@ -36,7 +36,8 @@ use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap, usage_of_children};
 use super::subcontainer::{Listener, Task};
 use super::{
-    KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, requested_grace, signals, write_exit,
+    Fence, KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, output_check, requested_grace,
+    signals, write_exit,
 };
 use crate::cgroup::Class;
 use crate::runtime::caches::HeldImage;
@@ -90,6 +91,7 @@ pub(super) struct Watch {
     overdue: Option<Instant>,
     /// Of a lent task: when it looks for the end of the lending hours.
     next_hours_check: Option<Instant>,
+    fence: Option<Fence>,
     /// Whether the main process is still fetching files.
     fetching: bool,
     /// Its input files, if the next task can have them.
@@ -120,6 +122,7 @@ impl Watch {
         Watch {
             dir: dir.to_owned(),
             next_hours_check: (launch.spec.class == Class::Revocable).then(Instant::now),
+            fence: Fence::of(dir, &launch.spec),
             launch,
             user: None,
             members,
@@ -359,6 +362,9 @@ impl Watch {
                 self.next_hours_check = Some(Instant::now() + enforce_hours_end(&self.dir));
             }
             self.take_signals();
+            if let Some(fence) = self.fence.as_mut().filter(|_| self.has_executed) {
+                fence.poll(&self.members);
+            }
             self.release_pmi_server();
             self.monitor();
             self.end_batch_time();
@@ -407,12 +413,21 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let Some(next) =
-            [kill, checks, self.serving_until, self.overdue, self.next_hours_check, paused, batch]
-                .into_iter()
-                .flatten()
-                .min()
-        else {
+        let fence = self.fence.as_ref().filter(|_| self.has_executed);
+        let fence = fence.and_then(|fence| present.checked_add(fence.until_next_poll()));
+        let Some(next) = [
+            kill,
+            checks,
+            self.serving_until,
+            self.overdue,
+            self.next_hours_check,
+            paused,
+            batch,
+            fence,
+        ]
+        .into_iter()
+        .flatten()
+        .min() else {
             return PollTimeout::NONE;
         };
         let wait = next.saturating_duration_since(present);
@@ -507,7 +522,10 @@ impl Watch {
     /// Sends SIGTERM to all processes, or shortens the grace period if that was done before. `cause`:
     /// the reason, unless the agent asks.
     fn end(&mut self, cause: Option<EndCause>) {
-        let grace = requested_grace(&self.dir, self.launch.spec.grace_ms);
+        let grace = match &self.fence {
+            Some(fence) if fence.is_paused() => Duration::ZERO,
+            _ => requested_grace(&self.dir, self.launch.spec.grace_ms),
+        };
         if self.ending.request(now(), grace, cause) {
             self.stop_monitoring();
             self.members.thaw();
@@ -574,7 +592,15 @@ impl Watch {
         let times = [self.started_unix_ms, unix_ms()];
         let exit = Exit::new(outcome, &self.ending, times, usage, leftovers);
         let (shell_code, start_failure) = (self.shell_code, self.start_failure);
-        Exit { requested_by: self.requested_by.take(), shell_code, start_failure, ..exit }
+        let mut exit =
+            Exit { requested_by: self.requested_by.take(), shell_code, start_failure, ..exit };
+        exit.observed.was_paused = self.fence.as_ref().is_some_and(Fence::has_paused);
+        if output_check::needs_inputs_removed(&self.launch, &exit) {
+            self.remove_inputs(&exit);
+            self.launch.spec.uris.retain(|uri| !uri.temporary);
+        }
+        output_check::examine(&self.dir, &self.launch, &mut exit);
+        exit
     }
 
     fn kill_init(&mut self) {

@@ -1,6 +1,7 @@
 //! The files that go into one archive.
 
 mod links;
+mod presence;
 mod snapshot;
 mod writer;
 

@@ -13,11 +13,17 @@ const WILDCARDS: [char; 3] = ['*', '?', '['];
 pub const RESULT_PREFIX: &str = ".//./";
 
 /// As `UploadPath` of inputs.proto.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
     pub path: String,
     /// Empty: it has no wildcards.
     pub glob: String,
+}
+
+impl From<headroom_proto::v1::OutputPath> for Selection {
+    fn from(output: headroom_proto::v1::OutputPath) -> Self {
+        Self { path: output.path, glob: output.glob }
+    }
 }
 
 impl Selection {

@@ -17,8 +17,7 @@ use crate::{
 };
 use headroom_agent_core::{
     disk_space::{
-        MIN_POLL_PAUSE, OVER_REQUEST, Space, cleanup_level, has_grown, poll_pause, scan_pause,
-        victims,
+        MIN_POLL_PAUSE, Space, cleanup_level, has_grown, poll_pause, scan_pause, victims,
     },
     failure::FailureCause,
     status_update::Kill,
@@ -284,7 +283,7 @@ impl Watcher {
                 continue;
             }
             let (used, limit) = (size(*own_bytes), size(limit_bytes));
-            let why = format!("{OVER_REQUEST} of {limit}: it used {used}");
+            let why = format!("it exceeded its disk request of {limit}: it used {used}");
             let cause = Some(FailureCause::DiskLimit);
             self.kill(*handle, Kill { cause, ..Kill::new(Reason::CommandFailed, &why) });
         }

@@ -59,6 +59,7 @@ pub(crate) async fn admit(
     let viewer =
         rights.viewer(if described.login.is_empty() { &described.user } else { &described.login });
     check_outputs(&described.outputs)?;
+    at_most("framework.optional_outputs", described.optional_outputs.len(), MAX_OUTPUTS)?;
     check_inputs(&described.inputs)?;
     // It names the queue, so callers must not choose it.
     described.login.clone_from(&viewer.name);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use headroom_proto::v1::{JobRecord, Reason, TaskAttempt, TaskRecord, TaskState};
+use headroom_proto::v1::{JobRecord, MpiAbort, Reason, TaskAttempt, TaskRecord, TaskState};
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -255,8 +255,11 @@ fn of_rank(
     we_asked: bool,
 ) -> Option<(Option<u32>, RunOutcome)> {
     let ending = outcome::of_attempt(attempt, we_asked)?;
-    Some(match outcome::abort_of(&attempt.message) {
-        Some((rank, how)) => (Some(rank), RunOutcome { message: Some(how.to_owned()), ..ending }),
+    Some(match attempt.mpi_abort {
+        Some(MpiAbort { rank, code }) => (
+            Some(rank),
+            RunOutcome { message: Some(format!("called MPI_Abort({code})")), ..ending },
+        ),
         None => (rank, ending),
     })
 }

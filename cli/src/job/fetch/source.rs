@@ -101,6 +101,13 @@ pub(super) fn outdated(task: &TaskRecord, success: &TaskAttempt, kind: JobKind) 
         return None;
     }
     let time = duration::local_time(success.finished_ms?);
+    if task.state() == JobState::Failed
+        && task.attempts.last().is_some_and(|last| last.start_id == success.start_id)
+    {
+        return Some(format!(
+            "it succeeded at {time}, but its job had already failed when its node was lost; these are its complete results"
+        ));
+    }
     Some(format!(
         "these are the results of its success at {time}; it was started again, and has not succeeded since"
     ))

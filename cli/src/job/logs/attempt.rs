@@ -1,15 +1,13 @@
 //! The output of one attempt of a task.
 
-use headroom_proto::v1::{TaskAttempt, TaskState, TaskStatus};
+use headroom_proto::v1::{TaskAttempt, TaskState};
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::log_reader::{LogReader, OutputSink, Piece, Stream, Tail, note_gap, write_failure};
-use crate::outcome;
 use crate::output::{self, Output, Tone, paint};
-use crate::state;
 
 /// Maximum number of chunks that are read of one stream while others wait for their turn.
 const MAX_CHUNKS_A_TURN: usize = 16;
@@ -230,26 +228,10 @@ impl AttemptLog {
         for stream in &mut self.streams {
             stream.sink.finish().map_err(write_failure)?;
         }
-        if let Some(end) =
-            self.attempt.terminal_status().filter(|it| it.state() != TaskState::Finished)
-        {
-            let how = if self.attempt.continues {
-                " exited to save a checkpoint".to_owned()
-            } else {
-                describe(&end)
-            };
-            let text = format!("headroom: {}{how}", self.attempt.task_id);
+        if self.attempt.finished_ms.is_some() && self.attempt.state() != TaskState::Finished {
+            let text = format!("headroom: {} {}", self.attempt.task_id, self.attempt.description);
             output::note(paint(text, Tone::Faint, self.format.output.color_errors));
         }
         Ok(())
-    }
-}
-
-/// What follows the task's ID.
-fn describe(end: &TaskStatus) -> String {
-    let ending = outcome::of(end, false);
-    match &ending.message {
-        Some(message) => format!(": {message}"),
-        None => format!(" {}{}", state::state_word(end.state), ending.how()),
     }
 }

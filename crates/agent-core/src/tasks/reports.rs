@@ -10,14 +10,24 @@ use uuid::Uuid;
 impl Tasks {
     /// Reports a new state of a task by an update of the agent's own.
     pub(super) fn push(&mut self, turn: &mut Turn<'_>, handle: u64, update: StatusUpdate) {
+        self.push_at(turn, handle, update, turn.now.unix_ms);
+    }
+
+    /// The same for what has happened earlier, perhaps while no agent ran.
+    pub(super) fn push_at(
+        &mut self,
+        turn: &mut Turn<'_>,
+        handle: u64,
+        update: StatusUpdate,
+        unix_ms: u64,
+    ) {
         if let Some(task) = self.tasks.get(&handle) {
             let uuid = task.uuid_of(&update);
-            self.queue(turn, handle, uuid, update);
+            self.enqueue(turn, handle, uuid, update.at(unix_ms));
         }
     }
 
-    /// Queues an update. If an older one is not acknowledged yet, the allocator learns the new state at
-    /// once, and frees the resources of a task that has ended.
+    /// Queues an update that an executor has sent just now.
     pub(super) fn queue(
         &mut self,
         turn: &mut Turn<'_>,
@@ -25,8 +35,14 @@ impl Tasks {
         uuid: Uuid,
         update: StatusUpdate,
     ) {
+        self.enqueue(turn, handle, uuid, update.at(turn.now.unix_ms));
+    }
+
+    /// Queues an update. If an older one is not acknowledged yet, the allocator learns the new state at
+    /// once, and frees the resources of a task that has ended.
+    fn enqueue(&mut self, turn: &mut Turn<'_>, handle: u64, uuid: Uuid, update: StatusUpdate) {
         let Some(task) = self.tasks.get_mut(&handle) else { return };
-        let update = update.with_checks(task.checked.as_ref()).at(turn.now.unix_ms);
+        let update = update.with_checks(task.checked.as_ref());
         let is_new_state = task.state != update.state;
         task.state = update.state;
         task.is_stored = false;

@@ -214,13 +214,19 @@ impl Tasks {
             Ok(None) => StatusUpdate::lost("its supervisor exited without an exit status"),
             Err(error) => StatusUpdate::lost(error),
         };
+        let (started_ms, finished_ms) = match &end.exit {
+            Ok(Some(exit)) => (exit.started_unix_ms, exit.finished_unix_ms),
+            _ => (turn.now.unix_ms, turn.now.unix_ms),
+        };
+        // The agent may have noticed a short task's start only after its exit.
+        let finished_ms = finished_ms.max(task.updates.newest().map_or(0, |it| it.timestamp_ms));
         if end.has_started && task.state == TaskState::Staging {
-            self.push(turn, handle, StatusUpdate::running());
+            self.push_at(turn, handle, StatusUpdate::running(), started_ms);
         }
         if let Some(checked) = end.checked {
             self.checked(turn, handle, checked);
         }
-        self.push(turn, handle, update);
+        self.push_at(turn, handle, update, finished_ms);
         self.follow_end(turn, handle, end.exit.ok().flatten().as_ref());
     }
 

@@ -91,6 +91,7 @@ impl Subjects {
             AgentOrder::LaunchGroup(orders) => orders.iter().any(launch),
             AgentOrder::DestroyVolume { role, .. } => self.has_role(role),
             AgentOrder::Welcome
+            | AgentOrder::Heartbeat(_)
             | AgentOrder::Promote { .. }
             | AgentOrder::Kill { .. }
             | AgentOrder::ToExecutor { .. }
@@ -133,6 +134,7 @@ impl Subjects {
         match command {
             Command::AgentHello(hello) => hello.agent.is_some_and(|id| self.has_agent(id)),
             Command::AgentReport(agent, _)
+            | Command::AgentHeartbeat(agent, _)
             | Command::AgentGone(agent)
             | Command::AgentLending { agent, .. }
             | Command::LaunchesStored(agent, _)

@@ -56,6 +56,7 @@ impl Machine {
             };
             let cpus = cpus.min(agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX));
             let memory = by_forecast.memory_milli_mib().max(unrequested_memory(agent, settings));
+            let memory = memory.min(agent.report.max_lent_memory_milli_mib.unwrap_or(u64::MAX));
             Amounts::of(cpus, memory)
         } else {
             Amounts::ZERO

@@ -15,15 +15,48 @@ use crate::{
     machine::{Machine, deadline::Deadline},
     model::record::{KnownAgent, Record},
     model::{
-        effect::{Effect, FrameworkEvent},
+        effect::{AgentOrder, Effect, FrameworkEvent},
+        reply::{Refusal, Reply},
         tasks::{Reason, TaskState, TaskStatus},
     },
 };
+use std::time::Duration;
 
 /// How many lost nodes are listed. Those with the oldest IDs are forgotten first.
 const MAX_LOST_AGENTS: usize = 1_000;
+/// An agent has at least so long to connect again after its stream has broken. The allocator itself may have stalled.
+const RECONNECT_TIME: Duration = Duration::from_secs(5);
 
 impl Machine {
+    /// The answer promises that the agent is not declared lost within the agent timeout.
+    pub(crate) fn agent_heartbeat(
+        &mut self,
+        now: Time,
+        id: AgentId,
+        number: u64,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Reply, Refusal> {
+        let is_connected = self.state.agents.update(id, |agent| {
+            agent.last_heartbeat = Some(now);
+            agent.connected
+        });
+        if is_connected.ok_or(Refusal::UnknownAgent(id))? {
+            effects.push(Effect::Agent(id, AgentOrder::Heartbeat(number)));
+        }
+        Ok(Reply::Done)
+    }
+
+    /// When the timeout of an agent begins whose stream breaks now: at the last contact with it.
+    pub(super) fn silent_since(&self, now: Time, id: AgentId) -> Time {
+        let agent = self.state.agents.get(id).filter(|agent| agent.last_heartbeat.is_some());
+        let Some(last_contact) = agent.and_then(|agent| agent.last_heartbeat.max(agent.reported))
+        else {
+            return now;
+        };
+        let max_silence = self.state.settings.agent_timeout.saturating_sub(RECONNECT_TIME);
+        last_contact + now.since(last_contact).saturating_sub(max_silence)
+    }
+
     fn note_lost(&mut self, id: AgentId, effects: &mut Vec<Effect>) {
         let Some(agent) = self.state.agents.get(id) else { return };
         let hostname = agent.node.hostname.clone();

@@ -165,6 +165,7 @@ impl Machine {
         self.state.agents.update(id, |agent| {
             agent.connected = true;
             agent.gone_since = None;
+            agent.last_heartbeat = None;
             agent.start = start_of(hello);
             agent.node = node;
             agent.total = hello.total.clone();
@@ -328,10 +329,11 @@ impl Machine {
         id: AgentId,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Refusal> {
+        let since = self.silent_since(now, id);
         let was = self.state.agents.update(id, |agent| {
             let was = std::mem::replace(&mut agent.connected, false);
             if was {
-                agent.gone_since = Some(now);
+                agent.gone_since = Some(since);
             }
             was
         });
@@ -339,7 +341,7 @@ impl Machine {
             self.rescind_all(id, "the agent does not answer", effects);
             self.check_inverse_offers(id);
             self.state.agents.slot(id).into_iter().for_each(|at| self.refresh_lending(now, at));
-            self.deadlines.add(now + self.state.settings.agent_timeout, Deadline::Agent(id));
+            self.deadlines.add(since + self.state.settings.agent_timeout, Deadline::Agent(id));
         }
         Ok(Reply::Done)
     }

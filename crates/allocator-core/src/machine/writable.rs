@@ -89,6 +89,7 @@ impl Machine {
             | Command::StartMaintenance(_)
             | Command::StopMaintenance(_) => true,
             Command::AgentReport(..)
+            | Command::AgentHeartbeat(..)
             | Command::AgentLending { .. }
             | Command::AgentGone(_)
             | Command::LaunchesStored(..)

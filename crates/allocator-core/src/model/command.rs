@@ -44,6 +44,8 @@ pub enum Command {
     AgentHello(AgentHello),
     /// An agent's step ended.
     AgentReport(AgentId, Box<AgentReport>),
+    /// An agent asks for proof that it is not given up. The number is its own, and comes back to it.
+    AgentHeartbeat(AgentId, u64),
     /// An agent starts or stops lending between two reports.
     AgentLending {
         /// The agent.

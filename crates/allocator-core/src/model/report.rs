@@ -143,8 +143,8 @@ pub struct AgentReport {
     pub owners_cpus_now_milli: Option<u64>,
     /// The most that the node's operator allows lent tasks to use.
     pub max_lent_cpus_milli: Option<u64>,
-    /// It reports what its tasks need, so lent ones can grow there.
-    pub measures_need: bool,
+    /// The same for memory, in thousandths of a MiB.
+    pub max_lent_memory_milli_mib: Option<u64>,
     /// Its operator has listed its GPUs for lending.
     pub lends_gpus: bool,
     /// Time until its lending hours end. None: it lends at all hours.

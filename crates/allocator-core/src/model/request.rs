@@ -32,6 +32,8 @@ pub struct Nodes {
     pub free_inodes: u64,
     /// Their lending hours must last so long.
     pub lending_ms: u64,
+    /// They must have free capacity for it: no task is preempted on its behalf.
+    pub only_free: bool,
 }
 
 impl Nodes {

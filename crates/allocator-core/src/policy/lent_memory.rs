@@ -101,7 +101,14 @@ impl State {
         let lendable = agent.lendable.memory_milli_mib();
         let capacity = ceiling.saturating_sub(used.saturating_sub(of_lent.sum())).max(lendable);
         let recent = agent.most_lendable_memory.get();
-        LentMemory { lendable, capacity, ceiling, recent, is_limited: false }
+        let allowed = agent.report.max_lent_memory_milli_mib.unwrap_or(u64::MAX);
+        LentMemory {
+            lendable,
+            capacity: capacity.min(allowed),
+            ceiling: ceiling.min(allowed),
+            recent,
+            is_limited: false,
+        }
     }
 
     /// The most of each that one of the nodes for this request has, within the limits of its framework's user.

@@ -4,7 +4,6 @@ use crate::{
     attempt::Attempt,
     checkpoint::{Awaited, Fallback},
     context::{Context, FileProblem},
-    exit::Exit,
     job::Job,
     stored::Reupload,
     task::{Outcome, Phase},
@@ -87,14 +86,13 @@ pub(super) fn note_late_exit(job: &mut Job, position: usize, attempt: &Attempt) 
         job.tasks.get(position).phase,
         Phase::Waiting | Phase::Finished(Outcome::Cancelled)
     );
-    let exit = Exit::of(attempt, spec);
     if spec.checkpoint.is_some()
         && is_stopped
-        && exit != Exit::Failed
+        && !attempt.is_failure()
         && !spec.is_scheduled()
         && job.attempts.of_task(&attempt.task_id).all(|other| other.handle <= attempt.handle)
     {
-        job.update_checkpoints(position, |checkpoints| checkpoints.exited(attempt, exit, true));
+        job.update_checkpoints(position, |checkpoints| checkpoints.exited(attempt, true));
         job.due_checkpoints.push(position);
     }
 }

@@ -3,103 +3,135 @@
 use super::{checkpoints, nodes};
 use crate::{
     attempt::Attempt,
+    backoff,
     checkpoint::Fallback,
     context::{Context, Event},
-    exit::{self, Exit},
+    interruptions::Interruptions,
     job::{Job, pool},
     lent_sizes,
     sizing::GROWTH,
     spec::{Kind, TaskSpec},
     task::{Failures, Outcome, Phase, Stop},
+    verdict::{Failure, Interruption, Verdict},
 };
 use headroom_allocator_core::{
     tasks::{Reason, TaskState},
-    time::millis,
+    time::{Time, millis},
 };
 use std::{sync::Arc, time::Duration};
 
-/// A task that so many nodes cannot start is taken to be wrong itself.
-const MAX_UNSTARTABLE_ON: usize = 5;
 /// A crash loop is reported again after this time.
 const FAILING_REPEAT: Duration = Duration::from_secs(30 * 60);
 
-/// `verdict`: what the exit means, if the attempt alone does not tell.
+/// What a verdict means for a task with this specification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Finish(Outcome),
+    /// It starts again if it has a retry left.
+    UseRetry,
+    StartAgain,
+}
+
+fn effect(attempt: &Attempt, spec: &TaskSpec) -> Effect {
+    match attempt.verdict {
+        Verdict::Cancelled(_) => Effect::Finish(Outcome::Cancelled),
+        Verdict::Failed(failure) if failure.is_permanent() => Effect::Finish(Outcome::Failed),
+        _ if spec.always => Effect::StartAgain,
+        Verdict::Succeeded => Effect::Finish(Outcome::Succeeded),
+        Verdict::Failed(_) => Effect::UseRetry,
+        _ if attempt.gave_up_after.is_some() => Effect::Finish(Outcome::Failed),
+        _ if spec.no_requeue && may_have_run(attempt) => Effect::UseRetry,
+        Verdict::Interrupted(_) => Effect::StartAgain,
+    }
+}
+
+/// Whether the cluster has stopped a program that may have done something.
+fn may_have_run(attempt: &Attempt) -> bool {
+    use Interruption as I;
+    attempt.verdict.disturbance().is_some_and(|interruption| match interruption {
+        I::NodeNotReady | I::NodeUnsuitable => false,
+        I::Preempted | I::Drained => attempt.has_exit_status(),
+        _ => true,
+    })
+}
+
 pub(super) fn settle(
     job: &mut Job,
     cx: &Context<'_>,
     position: usize,
-    (attempt, verdict): (&Attempt, Option<Exit>),
+    attempt: &Attempt,
     ran: Duration,
 ) {
-    let (now, job_spec) = (cx.now, Arc::clone(job.spec()));
+    let job_spec = Arc::clone(job.spec());
     let spec = job_spec.task(position);
-    let mut exit = verdict.unwrap_or_else(|| Exit::of(attempt, spec));
     if attempt.state == TaskState::Lost
         && matches!(attempt.reason, Reason::AgentLost | Reason::AgentGone)
     {
         job.tasks.update(position, |task| task.was_abandoned = true);
     }
-    let is_excused = spec.checkpoint.is_some() && note_checkpoint(job, cx, position, attempt, exit);
+    let is_excused = spec.checkpoint.is_some() && note_checkpoint(job, cx, position, attempt);
+    let has_succeeded = attempt.verdict == Verdict::Succeeded;
     match job.tasks.get(position).stop {
         // The kill came too late.
-        Some(Stop::Cancel) if exit == Exit::Succeeded => {
+        Some(Stop::Cancel) if has_succeeded => {
             return job.finish_task(position, Outcome::Succeeded);
         }
-        None if !job.is_live() && exit == Exit::Succeeded => {
+        None if !job.is_live() && has_succeeded => {
             return job.finish_task(position, Outcome::Succeeded);
         }
         None if job.is_live() => {}
         _ => return job.requeue(position),
     }
-    job.controller.nodes.note_exit(now.time, attempt, exit, ran);
+    job.controller.nodes.note_exit(cx.now.time, attempt, ran);
+    back_off_preemption(job, cx.now.time, attempt.verdict, ran);
     job.tasks.update(position, |task| {
         task.phase = Phase::Waiting;
         task.learn_sizes(spec, attempt.request);
         if let Some(eviction) = attempt.eviction {
             task.note_eviction(&attempt.hostname, eviction);
         }
-    });
-    if is_excused {
-        exit = Exit::Displaced;
-    }
-    if let Exit::NotStarted { is_passing } = exit {
-        job.tasks.update(position, |task| task.unstartable_on.push(attempt.hostname.clone()));
-        if job.tasks.get(position).unstartable_on.len() < MAX_UNSTARTABLE_ON
-            && nodes::has_other(job, cx, position)
-        {
-            return;
+        if matches!(attempt.verdict, Verdict::Interrupted(it) if it.may_be_own_fault()) {
+            task.avoid(&attempt.hostname);
         }
-        job.tasks.update(position, |task| task.unstartable_on.clear());
-        // Whoever waits in the foreground wants to hear of it.
-        exit =
-            if is_passing && job_spec.lease_ms.is_none() { Exit::Displaced } else { Exit::Failed };
-        note_failure(job, cx, (position, spec), attempt);
-    } else if matches!(exit, Exit::Failed | Exit::Refused) {
+    });
+    if goes_to_other_node(job, cx, position, attempt) {
+        return;
+    }
+    let effect = if is_excused { Effect::StartAgain } else { effect(attempt, spec) };
+    // Whoever deploys a service has to learn that it does not come up.
+    let is_service_down =
+        spec.always && attempt.verdict == Verdict::Interrupted(Interruption::NodeNotReady);
+    if matches!(effect, Effect::UseRetry | Effect::Finish(Outcome::Failed))
+        || attempt.is_failure() && !is_excused
+        || is_service_down
+    {
         note_failure(job, cx, (position, spec), attempt);
     }
     if spec.is_pool {
-        return pool::settle(job, now, position, attempt, exit, ran);
+        return pool::settle(job, cx.now, position, attempt, ran);
     }
     let policy = spec.service.deploy;
-    if policy.restart_window_ms.is_some_and(|ms| ran >= Duration::from_millis(ms)) {
-        job.tasks.update(position, |task| task.counted_failures = 0);
-    }
-    if exit == Exit::Failed && !spec.always {
-        job.tasks.update(position, |task| task.counted_failures += 1);
-    }
-    let outcome = match exit {
-        Exit::Succeeded if !spec.always => Outcome::Succeeded,
-        Exit::Failed if job.tasks.get(position).counted_failures > spec.retries => Outcome::Failed,
-        Exit::Refused => Outcome::Failed,
-        Exit::Killed => Outcome::Cancelled,
-        _ => {
+    job.tasks.update(position, |task| {
+        if policy.restart_window_ms.is_some_and(|ms| ran >= Duration::from_millis(ms)) {
+            task.counted_failures = 0;
+        }
+        task.counted_failures += u32::from(effect == Effect::UseRetry);
+    });
+    let outcome = match effect {
+        Effect::Finish(outcome) => outcome,
+        Effect::UseRetry if job.tasks.get(position).counted_failures > spec.retries => {
+            Outcome::Failed
+        }
+        Effect::UseRetry | Effect::StartAgain => {
             let wait = job.controller.waits.entry(position).or_default();
-            wait.backoff = match policy.restart_delay_ms.filter(|_| exit != Exit::Displaced) {
-                Some(ms) => Duration::from_millis(ms).max(exit::FIRST_BACKOFF),
-                None => exit::backoff(wait.backoff, ran),
+            wait.backoff = match policy.restart_delay_ms {
+                Some(ms) if attempt.verdict.disturbance().is_none() => {
+                    Duration::from_millis(ms).max(backoff::FIRST_BACKOFF)
+                }
+                _ => backoff::before_start(wait.backoff, ran),
             };
-            wait.not_before = now.time + wait.backoff;
-            wait.not_before_ms = Some(now.unix_ms + millis(wait.backoff));
+            wait.not_before = cx.now.time + wait.backoff;
+            wait.not_before_ms = Some(cx.now.unix_ms + millis(wait.backoff));
             return;
         }
     };
@@ -109,6 +141,7 @@ pub(super) fn settle(
     job.controller.waits.remove(&position);
     job.tasks.update(position, |task| {
         task.counted_failures = 0;
+        task.interruptions = Interruptions::NONE;
         task.checkpoints = None;
         let cron = task.cron.get_or_insert_default();
         cron.is_in_run = false;
@@ -116,16 +149,42 @@ pub(super) fn settle(
     });
 }
 
+/// Whether a task that its node could not start tries another one at once.
+fn goes_to_other_node(job: &mut Job, cx: &Context<'_>, position: usize, attempt: &Attempt) -> bool {
+    let has_other = match attempt.verdict {
+        Verdict::Interrupted(Interruption::NodeUnsuitable) => true,
+        Verdict::Interrupted(Interruption::NodeNotReady) => {
+            nodes::has_other(job, cx, position, &attempt.hostname)
+        }
+        Verdict::Failed(Failure::CannotStart) => false,
+        _ => return false,
+    };
+    let goes = has_other && attempt.gave_up_after.is_none();
+    job.tasks.update(position, |task| match goes {
+        true => task.unstartable_on.push(attempt.hostname.clone()),
+        false => task.unstartable_on.clear(),
+    });
+    goes
+}
+
+/// A job whose tasks fail at once would otherwise destroy other people's work with each retry.
+fn back_off_preemption(job: &mut Job, now: Time, verdict: Verdict, ran: Duration) {
+    let controller = &mut job.controller;
+    controller.preemption_backoff = match verdict {
+        Verdict::Succeeded => Duration::ZERO,
+        // The tasks of one wave count once.
+        Verdict::Failed(_) if now >= controller.preempts_from => {
+            backoff::before_preemption(controller.preemption_backoff, ran)
+        }
+        _ => return,
+    };
+    controller.preempts_from = now + controller.preemption_backoff;
+}
+
 /// Has the task's directory saved if it was stopped. Returns whether its failure is put down to a torn checkpoint.
-fn note_checkpoint(
-    job: &mut Job,
-    cx: &Context<'_>,
-    position: usize,
-    attempt: &Attempt,
-    exit: Exit,
-) -> bool {
+fn note_checkpoint(job: &mut Job, cx: &Context<'_>, position: usize, attempt: &Attempt) -> bool {
     let is_stopped = job.tasks.get(position).stop.is_some() || !job.is_live();
-    let is_excused = job.update_checkpoints(position, |it| it.exited(attempt, exit, is_stopped));
+    let is_excused = job.update_checkpoints(position, |it| it.exited(attempt, is_stopped));
     job.due_checkpoints.push(position);
     let fallback = job.tasks.get(position).checkpoints.as_ref().and_then(|it| it.fallback);
     if is_excused && fallback == Some(Fallback::Torn) {
@@ -144,9 +203,9 @@ fn note_failure(
         job.controller.trial_failure = Some(format!("{} {}", attempt.task_id, attempt.describe()));
     }
     // A limit that somebody has chosen stays. With more than the largest node has, it could never start.
-    let grown_mib = (attempt.reason == Reason::MemoryLimit
+    let grown_mib = (attempt.verdict == Verdict::Failed(Failure::MemoryLimit)
         && spec.limit_memory_mib.is_none()
-        && !lent_sizes::could_grow(spec, cx, attempt))
+        && !lent_sizes::could_grow(spec, attempt))
     .then(|| {
         let largest = cx
             .state()
@@ -171,7 +230,7 @@ fn note_failure(
     let (now, kind) = (cx.now.time, job.summary().kind);
     let is_due = kind == Kind::Cron
         || job.controller.reported_failing.is_none_or(|at| now >= at + FAILING_REPEAT);
-    if is_due && attempt.is_failure() && (kind == Kind::Compose || job.restarts_for_ever()) {
+    if is_due && (kind == Kind::Compose || job.restarts_for_ever()) {
         job.controller.reported_failing = Some(now);
         job.events.push(Event::Failing(Box::new(attempt.clone())));
     }

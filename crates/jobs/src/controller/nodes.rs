@@ -66,9 +66,11 @@ fn placed_together(job: &Job, position: usize) -> impl Iterator<Item = &Task> {
     job.spec().gang_of(position).map(|position| job.tasks.get(position))
 }
 
-/// Whether a node is left that has not failed to start the task.
-pub(super) fn has_other(job: &Job, cx: &Context<'_>, position: usize) -> bool {
-    without(job, cx, &required(job, cx, position), unstartable_on(job, position)).is_some()
+/// Whether a node besides `hostname` is left that has not failed to start the task.
+pub(super) fn has_other(job: &Job, cx: &Context<'_>, position: usize, hostname: &str) -> bool {
+    let mut tried = unstartable_on(job, position);
+    tried.push(hostname.to_owned());
+    without(job, cx, &required(job, cx, position), tried).is_some()
 }
 
 fn unstartable_on(job: &Job, position: usize) -> Vec<String> {
@@ -114,6 +116,7 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     counts.retain(|_, count| Some(*count) >= max_per_node);
     let except = counts.into_keys().cloned().collect();
     let mut nodes = Nodes { only, except, image: job.image(position), ..Nodes::default() };
+    nodes.only_free = cx.now.time < job.controller.preempts_from;
     for task in placed_together(job, position) {
         nodes.except.extend(task.banned_on.iter().cloned());
         nodes.free_disk_mib = nodes.free_disk_mib.max(task.needed_disk_mib);

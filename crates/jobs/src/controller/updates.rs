@@ -1,16 +1,15 @@
 //! Follows a job's launches. An update counts for a task only while the task names its launch, so one that is repeated
 //! changes nothing.
 
-use super::{checkpoints, exits};
+use super::{checkpoints, exits, findings};
 use crate::{
     attempt::{Attempt, Container},
-    checkpoint,
     context::{Context, Event},
     job::{Job, Kill, Launch},
     kinds::{batch, service::volumes},
-    lent_sizes,
     sizing::growth::Growth,
     task::{Outcome, Phase, Task},
+    verdict::{Findings, Verdict},
 };
 use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},
@@ -19,11 +18,8 @@ use headroom_allocator_core::{
 };
 use std::{sync::Arc, time::Duration};
 
-const MAX_MESSAGE_BYTES: usize = 512;
 const EXIT_UNKNOWN: &str =
     "it has exited since the restored backup was saved, and may start only once";
-const STOPPED_EARLY: &str = "the program exited with 0 and not 85 after the signal to save, so it may have stopped \
-    early; `headroom job retry` goes on from its checkpoint";
 
 /// The task that a launch begins with, and whether the launch is a batch.
 fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
@@ -149,25 +145,28 @@ pub(crate) fn attempt(
     now_ms: u64,
 ) -> Attempt {
     let finished_ms = if status.timestamp_ms > 0 { status.timestamp_ms } else { now_ms };
-    Attempt {
+    let mut attempt = Attempt {
         handle: status.handle,
         agent: status.agent,
         container_id: container.id.clone(),
         reason: status.reason,
         cause: container.cause,
-        message: status.message[..status.message.floor_char_boundary(MAX_MESSAGE_BYTES)].to_owned(),
         exit_code: status.exit_code,
         signal: status.signal,
         usage: container.usage,
         time_use: container.time_use.map(Box::new),
-        was_warned: container.was_warned,
+        facts: container.facts,
+        missing_outputs: container.missing_outputs,
+        mpi_abort: container.mpi_abort,
         eviction: container.eviction,
         results_expire_ms: container
             .results_kept_s
             .map(|s| finished_ms.saturating_add(s.saturating_mul(1_000))),
         has_anonymous_volumes: container.has_anonymous_volumes,
         ..Attempt::new(status.name.clone(), framework, status.state, finished_ms)
-    }
+    };
+    attempt.set_message(&status.message);
+    attempt
 }
 
 /// A launch runs. `update`: as [`attempt`] makes it.
@@ -293,19 +292,14 @@ fn record(
 ) {
     for mut attempt in attempts {
         let position = job.spec().position(&attempt.task_id);
-        attempt.continues = (attempt.reason, attempt.exit_code)
-            == (Reason::CommandFailed, Some(checkpoint::EXIT_CODE))
-            && position.is_some_and(|position| job.spec().task(position).checkpoint.is_some());
         attempt.queued_ms =
             job.queued_ms(&attempt.task_id, attempt.started_ms, attempt.fetching_ms);
-        let verdict = position
-            .filter(|position| positions.contains(position))
-            .and_then(|position| lent_sizes::exited(job, cx, position, &mut attempt, growth));
-        let is_new = job.attempts.add(attempt.clone());
-        let has_succeeded = attempt.state == TaskState::Finished;
-        if is_new && has_succeeded && attempt.usage.memory_kills > 0 {
-            job.header_mut().memory_kills += 1;
+        match position.filter(|position| positions.contains(position)) {
+            Some(position) => findings::judge_current(job, cx, position, &mut attempt, growth),
+            None => findings::judge(job, position, &mut attempt, Findings::default()),
         }
+        let is_new = job.attempts.add(attempt.clone());
+        let has_succeeded = attempt.verdict == Verdict::Succeeded;
         let Some(position) = position else {
             if is_new {
                 // Its client decides on the job, and may have done so already.
@@ -328,9 +322,6 @@ fn record(
         let counts = (is_own || is_late_success) && !job.tasks.get(position).is_outdated();
         // Its results may rest on a checkpoint that has lacked something.
         let warning = match &job.tasks.get(position).checkpoints {
-            _ if attempt.was_warned && job.spec().task(position).checkpoint.is_some() => {
-                STOPPED_EARLY.to_owned()
-            }
             Some(checkpoints) if job.attempts.starts_of(&attempt.task_id) > 1 => {
                 checkpoints.warning.clone()
             }
@@ -338,7 +329,7 @@ fn record(
         };
         if is_own || is_late_success {
             detach(job, position);
-            exits::settle(job, cx, position, (&attempt, verdict), ran);
+            exits::settle(job, cx, position, &attempt, ran);
         } else if is_new {
             checkpoints::note_late_exit(job, position, &attempt);
         }

@@ -11,7 +11,7 @@ use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};
 
 /// A wait for several is as far as the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict {
+pub(super) enum Progress {
     Met,
     Pending,
     /// Only a retry of the earlier job can still meet it.
@@ -26,10 +26,14 @@ pub(super) fn outcome_of(earlier: &Job, index: Option<u32>) -> Option<Outcome> {
 }
 
 /// By the task of `earlier` that has this index, or by the whole job if there is none.
-pub(super) fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Option<u32>) -> Verdict {
+pub(super) fn judge(
+    dependency: &Dependency,
+    earlier: Option<&Job>,
+    index: Option<u32>,
+) -> Progress {
     let Dependency { any_result, except_success, or_started, .. } = *dependency;
-    let met_if = |is_met, otherwise| if is_met { Verdict::Met } else { otherwise };
-    let Some(earlier) = earlier else { return met_if(any_result, Verdict::Unsatisfiable) };
+    let met_if = |is_met, otherwise| if is_met { Progress::Met } else { otherwise };
+    let Some(earlier) = earlier else { return met_if(any_result, Progress::Unsatisfiable) };
     let has_started = match index.and_then(|index| earlier.spec().position_of(index)) {
         Some(position) => {
             earlier.launch_of(position).is_some_and(|(_, launch)| launch.runs)
@@ -38,9 +42,9 @@ pub(super) fn judge(dependency: &Dependency, earlier: Option<&Job>, index: Optio
         None => earlier.header().started_ms.is_some(),
     };
     match outcome_of(earlier, index) {
-        Some(Outcome::Succeeded) => met_if(!except_success, Verdict::Unsatisfiable),
-        Some(_) => met_if(any_result, Verdict::Unsatisfiable),
-        None => met_if(any_result && or_started && has_started, Verdict::Pending),
+        Some(Outcome::Succeeded) => met_if(!except_success, Progress::Unsatisfiable),
+        Some(_) => met_if(any_result, Progress::Unsatisfiable),
+        None => met_if(any_result && or_started && has_started, Progress::Pending),
     }
 }
 
@@ -60,27 +64,27 @@ impl Engine {
         let mut needs_poll = false;
         for dependency in &job.header().dependencies {
             let earlier = self.earlier(dependency);
-            let verdict = match (earlier, dependency.number) {
-                _ if dependency.input.is_some() => Verdict::Met,
+            let progress = match (earlier, dependency.number) {
+                _ if dependency.input.is_some() => Progress::Met,
                 _ if job.waits_by_task(dependency) => match job.controller.held.contains(&true) {
                     true if job.controller.is_stuck => {
-                        judge(dependency, earlier, None).max(Verdict::Pending)
+                        judge(dependency, earlier, None).max(Progress::Pending)
                     }
-                    true => Verdict::Pending,
-                    false => Verdict::Met,
+                    true => Progress::Pending,
+                    false => Progress::Met,
                 },
                 (None, 0) => judge_framework(state, dependency),
                 _ => judge(dependency, earlier, dependency.index),
             };
-            if verdict != Verdict::Met {
+            if progress != Progress::Met {
                 let is_under_way = |it: &Job| !it.is_finished() && it.header().started_ms.is_some();
                 needs_poll |= dependency.number == 0
                     || dependency.index.is_some() && earlier.is_some_and(is_under_way);
             }
-            if verdict != Verdict::Met || dependency.takes_results {
+            if progress != Progress::Met || dependency.takes_results {
                 pending.push(Dependency {
-                    is_met: verdict == Verdict::Met,
-                    is_unsatisfiable: verdict == Verdict::Unsatisfiable,
+                    is_met: progress == Progress::Met,
+                    is_unsatisfiable: progress == Progress::Unsatisfiable,
                     ..dependency.clone()
                 });
             }
@@ -112,12 +116,12 @@ impl Engine {
         let mut is_stuck = true;
         for position in (0..job.tasks.count()).take_while(|_| !by_task.is_empty()) {
             let index = job.spec().index(position);
-            let mut verdicts = by_task.iter().map(|(it, earlier)| (it, judge(it, *earlier, index)));
-            let worst = verdicts.clone().map(|(_, verdict)| verdict).max();
-            held.push(worst != Some(Verdict::Met));
-            is_stuck &= worst == Some(Verdict::Unsatisfiable) || !job.tasks.is_fresh(position);
+            let mut states = by_task.iter().map(|(it, earlier)| (it, judge(it, *earlier, index)));
+            let worst = states.clone().map(|(_, progress)| progress).max();
+            held.push(worst != Some(Progress::Met));
+            is_stuck &= worst == Some(Progress::Unsatisfiable) || !job.tasks.is_fresh(position);
             if job.tasks.is_fresh(position)
-                && verdicts.any(|(it, verdict)| it.or_cancel && verdict == Verdict::Unsatisfiable)
+                && states.any(|(it, progress)| it.or_cancel && progress == Progress::Unsatisfiable)
             {
                 cancelled.push(position);
             }
@@ -142,7 +146,7 @@ impl Engine {
 }
 
 /// For a framework that is no job.
-fn judge_framework(state: &State, dependency: &Dependency) -> Verdict {
+fn judge_framework(state: &State, dependency: &Dependency) -> Progress {
     let has_succeeded = |id| {
         let last = state.tasks.ended.iter().rev().find(|ended| ended.task.framework == id);
         last.is_some_and(|ended| ended.status.state == TaskState::Finished)
@@ -150,5 +154,5 @@ fn judge_framework(state: &State, dependency: &Dependency) -> Verdict {
     let is_met = dependency.framework.map_or(dependency.any_result, |id| {
         !state.frameworks.contains_key(&id) && (dependency.any_result || has_succeeded(id))
     });
-    if is_met { Verdict::Met } else { Verdict::Pending }
+    if is_met { Progress::Met } else { Progress::Pending }
 }

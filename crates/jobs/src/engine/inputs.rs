@@ -9,7 +9,7 @@ use crate::{
     error::JobError,
     job::{Dependency, Input, Job},
     limits::POLL_INTERVAL,
-    results::{Manifest, Readiness, ResultState},
+    results::{Gap, Manifest, Readiness, ResultState},
     spec::{JobSpec, Kind},
     task::Outcome,
 };
@@ -29,7 +29,7 @@ fn manifest_for<'a>(source: &'a Job, input: Option<&Input>) -> Manifest<'a> {
     input.map_or_else(|| source.manifest(), |input| source.manifest_of(input))
 }
 
-/// What complete results lack all the same. A task that writes no output may mean to.
+/// What the results lack of a job that has not succeeded, or of which a node could not pack everything.
 fn warning(source: &Job, manifest: &Manifest<'_>) -> String {
     let mut warnings = Vec::new();
     let total = source.counts().total as usize;
@@ -37,24 +37,25 @@ fn warning(source: &Job, manifest: &Manifest<'_>) -> String {
         warnings
             .push(format!("only {} of its {total} tasks have succeeded", manifest.results.len()));
     }
+    if let Some(result) = manifest.results.iter().find(|result| !result.warning.is_empty()) {
+        warnings.push(format!("{}: {}", result.task_id, result.warning));
+    }
+    warnings.join("; ")
+}
+
+/// A required output that a successful task lacks. Its node could not check that at the exit, or has lost it since.
+fn absent_output<'a>(source: &Job, manifest: &Manifest<'a>) -> Option<Gap<'a>> {
     // In most gangs, one rank writes the results.
     let mut written = BTreeSet::new();
     if source.summary().kind == Kind::Gang {
         written.extend(manifest.outputs().filter_map(|(_, it)| Some(it.archive()?.path.as_str())));
     }
-    let mut absent = manifest.outputs().filter(|(_, output)| {
-        output.state() == ResultState::Absent && !written.contains(output.path())
-    });
-    if let Some((result, output)) = absent.next() {
-        warnings.push(match absent.count() {
-            0 => result.describe(output),
-            more => format!("{}, and {more} more outputs are missing", result.describe(output)),
-        });
-    }
-    if let Some(result) = manifest.results.iter().find(|result| !result.warning.is_empty()) {
-        warnings.push(format!("{}: {}", result.task_id, result.warning));
-    }
-    warnings.join("; ")
+    let (result, output) = manifest.outputs().find(|(_, output)| {
+        output.state() == ResultState::Absent
+            && source.requires_output(output.path())
+            && !written.contains(output.path())
+    })?;
+    Some(Gap::Output(result, output))
 }
 
 /// Has `dependencies` take the results of a job. `any_result` counts unless they already wait for it.
@@ -79,16 +80,12 @@ impl Engine {
         Err(JobError::ResultsNeeded { name: job.summary().name.clone(), by: consumer.number() })
     }
 
-    /// Whoever names a job that has already failed means its successful tasks.
     fn new_source(&self, number: u64) -> Dependency {
         let source = self.jobs.get(&number);
         Dependency {
             number,
             name: source.map(|it| it.summary().name.clone()).unwrap_or_default(),
             framework: source.and_then(|it| it.header().frameworks.last().copied()),
-            any_result: source
-                .and_then(Job::result)
-                .is_some_and(|it| it.outcome != Outcome::Succeeded),
             takes_results: true,
             ..Dependency::default()
         }
@@ -177,7 +174,13 @@ impl Engine {
     fn complete_input(&self, dependency: &Dependency) -> Result<Option<Input>, JobError> {
         let source = self.source_job(dependency)?;
         let manifest = manifest_for(source, dependency.input.as_ref());
-        match manifest.readiness() {
+        let readiness = match manifest.readiness() {
+            Readiness::Complete if dependency.input.is_none() => {
+                absent_output(source, &manifest).map_or(Readiness::Complete, Readiness::Incomplete)
+            }
+            readiness => readiness,
+        };
+        match readiness {
             Readiness::Pending(_) => Ok(None),
             Readiness::Incomplete(gap) => Err(JobError::InputIncomplete {
                 number: source.number(),

@@ -265,12 +265,11 @@ impl Engine {
             Ok(job.tasks.restore(serde_json::from_str(json)?).ok_or("its job has no such tasks")?)
         })?;
         read_each(records, "job_attempts", |key @ (number, segment), json| {
-            let segment_attempts =
+            let mut segment_attempts: Vec<Attempt> =
                 attempts.remove(&key).map_or_else(|| serde_json::from_str(json), Ok)?;
-            jobs.get_mut(&number)
-                .ok_or("its job has no record")?
-                .attempts
-                .restore(segment, segment_attempts);
+            let job = jobs.get_mut(&number).ok_or("its job has no record")?;
+            job.migrate_verdicts(&mut segment_attempts);
+            job.attempts.restore(segment, segment_attempts);
             Ok(())
         })?;
         read_each(records, "job_results", |(number, _), json| {
@@ -297,6 +296,7 @@ impl Engine {
                 job.header_mut().is_paused = true;
                 job.header_mut().is_from_backup = true;
             }
+            job.migrate_verdict_of_result();
             job.set_rows(lines.remove(&number).unwrap_or_default().into());
             job.unsaved.former_rows = None;
             self.restore_job(now, state, job);

@@ -2,9 +2,11 @@
 
 use super::{
     Engine, Selected,
-    dependencies::{Verdict, judge, outcome_of},
+    dependencies::{Progress, judge, outcome_of},
+    failed_dependency,
 };
 use crate::{
+    attempt::Attempt,
     context::Now,
     controller::may_launch,
     job::{Dependency, Job, JobState, Launch},
@@ -46,6 +48,14 @@ fn in_words(time_ms: u64, now: Now) -> String {
     .to_string()
 }
 
+/// The attempt that has decided on the selected task, or on the whole job.
+fn culprit<'a>(job: &'a Job, selected: &Selected) -> Option<&'a Attempt> {
+    match &selected.task_id {
+        Some(task_id) => job.attempts.last_of(task_id),
+        None => job.result()?.attempt.as_ref(),
+    }
+}
+
 impl Engine {
     /// `None`: a client launches its tasks, and the core knows all that there is to say.
     #[must_use]
@@ -56,9 +66,12 @@ impl Engine {
         if let JobState::Finished(outcome) =
             task.as_ref().map_or_else(|| job.state(), |task| task.state)
         {
-            let how = match (outcome, task.and_then(|task| job.attempts.last_of(&task.id))) {
+            let how = match (outcome, culprit(job, selected)) {
                 (Outcome::Succeeded, _) => "it has succeeded".to_owned(),
-                (Outcome::Failed, Some(last)) => format!("it {}", last.describe()),
+                (Outcome::Failed, Some(last)) if last.task_id == *name => {
+                    format!("it {}", last.describe())
+                }
+                (Outcome::Failed, Some(last)) => format!("{} {}", last.task_id, last.describe()),
                 (Outcome::Failed, None) => "it has failed".to_owned(),
                 _ => "it was cancelled".to_owned(),
             };
@@ -159,6 +172,13 @@ impl Engine {
         let mut hints = job.input_warnings();
         if !job.header().problem.is_empty() {
             hints.push(job.header().problem.clone());
+        } else if let Some(attempt) = culprit(job, selected).filter(|_| job.is_finished()) {
+            hints.extend(attempt.detail().into_iter().chain(attempt.advice()).map(str::to_owned));
+        }
+        if let Some(failed) = self.failed_dependency(job)
+            && failed.summary().owner == job.summary().owner
+        {
+            hints.extend(failed.explain_failure());
         }
         if let Some(source) = job.awaited_source().filter(|source| source.is_met && job.is_live())
             && let Some(gap) = self.input_gap(source)
@@ -169,6 +189,13 @@ impl Engine {
                  away, `headroom job retry {} TASK` runs its task again",
                 source.name, source.number
             ));
+        }
+        if job.is_live()
+            && !job.controller.preemption_backoff.is_zero()
+            && job.tasks.count_waiting() > 0
+        {
+            let backoff = humantime::format_duration(job.controller.preemption_backoff);
+            hints.push(format!("a task has failed soon after its start, so the job preempts nobody for {backoff} after that"));
         }
         let is_selected = |id: &String| selected.task_id.as_ref().is_none_or(|own| own == id);
         if let Some((id, problem)) = job.checkpoint_problems().find(|(id, _)| is_selected(id)) {
@@ -213,7 +240,7 @@ impl Engine {
         }
         let own_index = |it: &Dependency| index.filter(|_| job.waits_by_task(it));
         let is_unsatisfiable = |it: &&Dependency| match own_index(it) {
-            Some(index) => judge(it, self.earlier(it), Some(index)) == Verdict::Unsatisfiable,
+            Some(index) => judge(it, self.earlier(it), Some(index)) == Progress::Unsatisfiable,
             None => it.is_unsatisfiable,
         };
         let result = |dependency: &Dependency| {
@@ -246,6 +273,18 @@ impl Engine {
             return Explanation::Own(Why {
                 summary,
                 hints,
+                waiting: true,
+                impossible: true,
+                ..Why::default()
+            });
+        }
+        if let Some(failed) = self.failed_dependency(job) {
+            let number = failed.number();
+            return Explanation::Own(Why {
+                summary: format!("{name} {}", failed_dependency::describe(failed)),
+                hints: vec![format!(
+                    "`headroom job retry {number} --failed` repeats what has failed there"
+                )],
                 waiting: true,
                 impossible: true,
                 ..Why::default()

@@ -5,6 +5,7 @@ use crate::{
     attempt::Attempt,
     spec::Kind,
     task::{Outcome, Stop},
+    verdict::Verdict,
 };
 use headroom_allocator_core::ids::TaskHandle;
 use serde::{Deserialize, Serialize};
@@ -97,7 +98,7 @@ impl Job {
             && self
                 .attempts
                 .last_of(&self.spec.task_id(position))
-                .is_some_and(|last| last.exit_code != Some(0))
+                .is_some_and(|last| last.verdict != Verdict::Succeeded)
     }
 
     #[must_use]

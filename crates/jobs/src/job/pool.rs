@@ -4,9 +4,10 @@
 use super::Job;
 use crate::{
     attempt::Attempt,
+    backoff,
     context::Now,
-    exit::{self, Exit},
     task::{Outcome, Phase},
+    verdict::{Failure, Verdict},
 };
 use std::time::Duration;
 
@@ -108,24 +109,15 @@ pub(crate) fn note_start(job: &mut Job, position: usize) {
 }
 
 /// Has a worker wait for its next start. The queue bounds the starts that fail.
-pub(crate) fn settle(
-    job: &mut Job,
-    now: Now,
-    position: usize,
-    attempt: &Attempt,
-    exit: Exit,
-    ran: Duration,
-) {
-    if matches!(exit, Exit::Failed | Exit::Refused)
-        && job.controller.pool.failures.len() < MAX_FAILURES
-    {
+pub(crate) fn settle(job: &mut Job, now: Now, position: usize, attempt: &Attempt, ran: Duration) {
+    if attempt.is_failure() && job.controller.pool.failures.len() < MAX_FAILURES {
         let stored = job.attempts.of_task(&attempt.task_id).find(|it| it.handle == attempt.handle);
         let earlier =
             stored.map_or_else(|| job.attempts.starts_of(&attempt.task_id), |it| it.earlier_starts);
         let worker = WorkerId { index: position as u32, attempt: earlier + 1 };
         job.controller.pool.failures.push((worker, attempt.clone()));
     }
-    if matches!(exit, Exit::Succeeded | Exit::Refused) {
+    if matches!(attempt.verdict, Verdict::Succeeded | Verdict::Failed(Failure::MemoryGrowth)) {
         // The calls that have needed more are gone.
         job.tasks.update(position, |task| {
             task.grown_memory_mib = None;
@@ -133,8 +125,8 @@ pub(crate) fn settle(
         });
     }
     let wait = job.controller.waits.entry(position).or_default();
-    wait.backoff = match exit {
-        Exit::Displaced => exit::backoff(wait.backoff, ran),
+    wait.backoff = match attempt.verdict {
+        Verdict::Interrupted(_) => backoff::before_start(wait.backoff, ran),
         _ => Duration::ZERO,
     };
     wait.not_before = now.time + wait.backoff;

@@ -24,6 +24,9 @@ pub struct Summary {
     pub command: String,
     pub labels: BTreeMap<String, String>,
     pub outputs: Vec<String>,
+    /// Those of `outputs` that a task need not write.
+    #[serde(skip_serializing_if = "is_default")]
+    pub optional_outputs: Vec<String>,
     /// The URIs of the files that its client launches tasks with.
     pub inputs: Vec<String>,
     /// A submission that is repeated with the same one gets the same job. 0: none.
@@ -86,7 +89,7 @@ pub struct Header {
     /// Of a pool: none of its later tasks has ever started.
     #[serde(skip_serializing_if = "is_default")]
     pub used_workers: usize,
-    /// How many successful attempts had a process killed for lack of memory.
+    /// As in `JobRecord`.
     pub memory_kills: u32,
     /// Its specification was deleted to make space.
     pub is_spec_expired: bool,
@@ -99,7 +102,7 @@ pub struct Header {
     /// Why the engine has failed a task, if no attempt is to blame.
     #[serde(skip_serializing_if = "is_default")]
     pub problem: String,
-    /// Of the last task that has finished after a start from an incomplete checkpoint, or may have stopped early.
+    /// Of the last task that has finished after a start from an incomplete checkpoint.
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint_warning: Option<String>,
     /// How many failed tasks its last retry has left out. They do not count for `max_failures` again.

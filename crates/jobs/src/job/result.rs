@@ -1,8 +1,12 @@
 //! The result of a job. This is the only place that decides one.
 
 use super::{Counts, Job, Status, pool};
-use crate::{attempt::Attempt, context::Event, task::Outcome};
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use crate::{
+    attempt::Attempt,
+    context::Event,
+    task::Outcome,
+    verdict::{Interruption, Verdict},
+};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -16,17 +20,17 @@ pub struct JobResult {
 
 /// The outcome of a task that starts only once.
 pub(super) fn outcome_of(attempt: &Attempt) -> Outcome {
-    match attempt.state {
-        TaskState::Finished => Outcome::Succeeded,
-        TaskState::Killed if attempt.reason != Reason::Preempted => Outcome::Cancelled,
-        _ => Outcome::Failed,
+    match attempt.verdict {
+        Verdict::Succeeded => Outcome::Succeeded,
+        Verdict::Failed(_) | Verdict::Interrupted(_) => Outcome::Failed,
+        Verdict::Cancelled(_) => Outcome::Cancelled,
     }
 }
 
 /// Other tasks may have been killed because of it.
 fn first_failure<'a>(last_attempts: impl Iterator<Item = &'a Attempt>) -> Option<&'a Attempt> {
-    let unsuccessful = last_attempts.filter(|attempt| attempt.state != TaskState::Finished);
-    unsuccessful.min_by_key(|attempt| (attempt.state != TaskState::Failed, attempt.finished_ms))
+    let unsuccessful = last_attempts.filter(|attempt| attempt.verdict != Verdict::Succeeded);
+    unsuccessful.min_by_key(|attempt| (outcome_of(attempt) != Outcome::Failed, attempt.finished_ms))
 }
 
 impl Job {
@@ -49,29 +53,33 @@ impl Job {
         let own = self.attempts.last_of(&self.spec.task_id(position))?;
         let ranks = self.spec.gang_of(position);
         let mut last = ranks.filter_map(|rank| self.attempts.last_of(&self.spec.task_id(rank)));
-        let is_displaced = |attempt: &&Attempt| {
-            attempt.state == TaskState::Lost
-                || attempt.was_lost
-                || matches!(attempt.reason, Reason::Preempted | Reason::AgentDraining)
-        };
-        let cause = last.find(is_displaced).unwrap_or(own);
-        let has_asked =
-            cause.signal.is_some() && cause.signal == self.spec.task(position).requeue_signal;
-        let (what, is_explained) = match cause.reason {
-            _ if cause.was_lost => ("was lost with its node".to_owned(), false),
-            Reason::AgentDraining => ("was stopped by a drain".to_owned(), false),
-            _ if is_displaced(&cause) => (cause.describe(), !cause.message.is_empty()),
-            _ if has_asked && self.spec.gang_of(position).len() > 1 => {
-                ("was requeued, or lost its connection to another node,".to_owned(), false)
+        let cause = last.find(|attempt| attempt.verdict.disturbance().is_some()).unwrap_or(own);
+        let what = match cause.verdict {
+            Verdict::Interrupted(Interruption::Requeued)
+                if self.spec.gang_of(position).len() > 1 =>
+            {
+                "was requeued, or lost its connection to another node,".to_owned()
             }
-            _ if has_asked || cause.state == TaskState::Killed => {
-                ("was requeued".to_owned(), false)
-            }
-            Reason::LaunchFailed => (cause.describe(), !cause.message.is_empty()),
-            _ => (cause.describe(), false),
+            Verdict::Cancelled(_) => "was requeued".to_owned(),
+            _ => cause.describe(),
         };
-        let detail = if is_explained { format!(": {}", cause.message) } else { String::new() };
+        let detail = match cause.detail() {
+            Some(detail) if cause.verdict.disturbance().is_some() && !cause.was_lost => {
+                format!(": {detail}")
+            }
+            _ => String::new(),
+        };
         Some(format!("its last start {what} on {}{detail}", cause.hostname))
+    }
+
+    /// Why it has failed. It names files, so it is only for the job's owner.
+    #[must_use]
+    pub fn explain_failure(&self) -> Option<String> {
+        let result = self.result().filter(|result| result.outcome == Outcome::Failed)?;
+        if !self.header.problem.is_empty() {
+            return Some(self.header.problem.clone());
+        }
+        result.attempt.as_ref().map(|attempt| format!("{} {}", attempt.task_id, attempt.explain()))
     }
 
     /// Cancels the tasks that have no result, and gives the job its own.

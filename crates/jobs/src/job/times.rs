@@ -2,12 +2,7 @@
 
 use super::{Job, Launch};
 use crate::{attempt::Attempt, diagnosis::Times, spec::Kind};
-use headroom_allocator_core::{
-    ids::TaskHandle,
-    machine::State,
-    tasks::{Reason, TaskState},
-    time_use::TimeUse,
-};
+use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::Reason, time_use::TimeUse};
 use std::cmp::Reverse;
 
 const MAX_SLOWEST: usize = 3;
@@ -46,8 +41,7 @@ impl Job {
     /// The run time of the task's attempts before `started_ms` that the cluster has stopped, unless it has checkpoints.
     fn lost_ms(&self, task_id: &str, started_ms: u64) -> u64 {
         let is_lost = |it: &&Attempt| {
-            (it.state == TaskState::Lost
-                || matches!(it.reason, Reason::Preempted | Reason::AgentDraining))
+            it.verdict.disturbance().is_some()
                 && it.finished_ms <= started_ms
                 && it.finished_ms >= self.header.resubmitted_ms
         };

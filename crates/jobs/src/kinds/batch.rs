@@ -2,7 +2,7 @@
 //! launch them: each gets an attempt of its own, and those that do not start wait again.
 
 use crate::{
-    attempt::{Attempt, BatchTask},
+    attempt::{Attempt, BatchTask, Facts, OutputSet},
     context::{Context, Start},
     job::Job,
     lent_sizes,
@@ -79,9 +79,12 @@ pub(crate) fn make(
 ) -> Option<Start> {
     let size = size(job, offer).filter(|_| job.tasks.is_fresh(first))?;
     let mut bytes = 0;
+    // With columns, each task has paths of its own.
+    let outputs = if job.spec().columns.is_empty() { &[][..] } else { &job.summary().outputs };
+    let output_bytes: usize = outputs.iter().map(String::len).sum();
     let has_space = |position: &usize| {
         let before = bytes;
-        bytes += job.rows().get(*position).map_or(0, String::len);
+        bytes += job.rows().get(*position).map_or(0, String::len) + output_bytes;
         before < MAX_ROW_BYTES
     };
     let later = job.tasks.waiting().skip_while(|position| *position < first);
@@ -129,6 +132,8 @@ pub(crate) fn attempt_of(task: &BatchTask, launch: &Attempt) -> Attempt {
         signal: None,
         usage: task.usage,
         time_use: None,
+        facts: Facts::default(),
+        missing_outputs: OutputSet::NONE,
         ..own
     }
 }

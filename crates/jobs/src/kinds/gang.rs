@@ -29,7 +29,16 @@ enum Step {
     GiveUp,
 }
 
-fn next(stages: &[Stage], is_launched: bool, may_restart: bool) -> Step {
+/// What follows if a rank has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AfterFailure {
+    /// The cluster has interrupted another rank. Ranks fail when they lose a peer, so that does not count.
+    Excuse,
+    Restart,
+    GiveUp,
+}
+
+fn next(stages: &[Stage], is_launched: bool, after_failure: AfterFailure) -> Step {
     let any = |is_so: fn(Stage) -> bool| stages.iter().copied().any(is_so);
     let has_failed = any(|stage| stage == Stage::Finished(Outcome::Failed));
     let is_displaced = any(|stage| matches!(stage, Stage::Due | Stage::Blocked));
@@ -44,7 +53,8 @@ fn next(stages: &[Stage], is_launched: bool, may_restart: bool) -> Step {
         return Step::KillAll;
     }
     match (has_failed, is_displaced) {
-        (true, _) if may_restart => Step::Again { has_failed },
+        (true, _) if after_failure == AfterFailure::Excuse => Step::Again { has_failed: false },
+        (true, _) if after_failure == AfterFailure::Restart => Step::Again { has_failed },
         // A rank was cancelled before the gang had started.
         (false, true) if !is_launched => Step::GiveUp,
         (true, true) => Step::GiveUp,
@@ -54,13 +64,31 @@ fn next(stages: &[Stage], is_launched: bool, may_restart: bool) -> Step {
 }
 
 fn step(job: &Job, gang: &GangSpec, ranks: Range<usize>, now: Time) -> Step {
-    let stages: Vec<_> = ranks.map(|rank| job.stage(now, rank)).collect();
+    let stages: Vec<_> = ranks.clone().map(|rank| job.stage(now, rank)).collect();
     // In an array, all ranks of a gang are cancelled together, so one that is not waiting was launched.
     let is_launched = match gang.ranks_per_index {
         Some(_) => stages.iter().any(|stage| !matches!(stage, Stage::Due | Stage::Blocked)),
         None => job.header().is_gang_launched,
     };
-    next(&stages, is_launched, job.header().gang_restarts < gang.max_restarts)
+    let has_failed = stages.contains(&Stage::Finished(Outcome::Failed));
+    let after_failure = if has_failed && was_interrupted(job, ranks) {
+        AfterFailure::Excuse
+    } else if job.header().gang_restarts < gang.max_restarts {
+        AfterFailure::Restart
+    } else {
+        AfterFailure::GiveUp
+    };
+    next(&stages, is_launched, after_failure)
+}
+
+/// Whether the cluster has interrupted a rank, and all that it has interrupted may start again.
+fn was_interrupted(job: &Job, ranks: Range<usize>) -> bool {
+    let is_interrupted = |rank: &usize| {
+        let last = job.attempts.last_of(&job.spec().task_id(*rank));
+        last.is_some_and(|attempt| attempt.verdict.disturbance().is_some())
+    };
+    let mut interrupted = ranks.filter(is_interrupted).peekable();
+    interrupted.peek().is_some() && interrupted.all(|rank| job.tasks.get(rank).outcome().is_none())
 }
 
 /// The positions of the ranks of each gang. Only an array has several.
@@ -111,7 +139,12 @@ pub(crate) fn keep(job: &mut Job, cx: &mut Context<'_>, gang: &GangSpec) {
                 header.is_gang_launched = false;
                 header.gang_restarts += u32::from(has_failed);
                 for rank in ranks {
-                    job.tasks.update(rank, |task| task.phase = Phase::Waiting);
+                    job.tasks.update(rank, |task| {
+                        task.phase = Phase::Waiting;
+                        if !has_failed {
+                            task.counted_failures = 0;
+                        }
+                    });
                     job.replace_results(rank);
                 }
             }
@@ -216,7 +249,11 @@ mod tests {
             ([failed, Stage::Blocked], true, false, Step::GiveUp),
             ([cancelled, cancelled], true, true, Step::Wait),
         ] {
-            assert_eq!(next(&stages, is_launched, may_restart), step, "{stages:?}");
+            let after_failure =
+                if may_restart { AfterFailure::Restart } else { AfterFailure::GiveUp };
+            assert_eq!(next(&stages, is_launched, after_failure), step, "{stages:?}");
         }
+        let excused = next(&[failed, Stage::Blocked], true, AfterFailure::Excuse);
+        assert_eq!(excused, Step::Again { has_failed: false });
     }
 }

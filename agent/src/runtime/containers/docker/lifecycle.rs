@@ -14,6 +14,7 @@ use headroom_agent_core::{
     exit::{Exit, Outcome},
     termination::{EndCause, Ending},
 };
+use headroom_client::exit_code::{NO_PROGRAM, NOT_EXECUTABLE};
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use tokio::io::unix::AsyncFd;
@@ -28,7 +29,8 @@ use super::start::{Container, Running};
 use crate::runtime::containers::SupervisorSpec;
 use crate::runtime::outputs::Outputs;
 use crate::runtime::supervisor::{
-    Aborts, KILL_FILE, LEFTOVER_TIMEOUT, Members, requested_grace, write_exit,
+    Aborts, Fence, KILL_FILE, LEFTOVER_TIMEOUT, Members, TemporaryInputs, output_check,
+    requested_grace, write_exit,
 };
 use crate::sys::clock::{now, unix_ms, until};
 use crate::sys::file::watch_readable;
@@ -67,6 +69,7 @@ struct Life {
     duty: Option<Duty>,
     /// Of rank 0 of a gang.
     aborts: Option<Aborts>,
+    fence: Option<Fence>,
     started_unix_ms: u64,
 }
 
@@ -86,6 +89,7 @@ pub(crate) fn supervise(
         let signals = watch_readable(signals);
         let signals = signals.map_err(|e| format!("cannot wait for signals: {e}"))?;
         let mut life = Life {
+            fence: Fence::of(dir, &launch.spec),
             container: Arc::new(Container::new(dir.to_owned(), launch, members, outputs)),
             signals,
             ending: Ending::default(),
@@ -230,13 +234,17 @@ impl Life {
                 () = asked_to_end(&self.signals) => self.end(None, main),
                 cause = done(&mut self.duty) => self.end(Some(cause), main),
                 () = until(self.ending.deadline()) => self.force(),
+                fence = fence_is_due(&mut self.fence) => fence.poll(&self.container.members),
             }
         }
     }
 
     /// Notes that the container must end. Returns whether this is the first request.
     fn request_end(&mut self, cause: Option<EndCause>) -> bool {
-        let grace = requested_grace(&self.container.dir, self.container.launch.spec.grace_ms);
+        let grace = match &self.fence {
+            Some(fence) if fence.is_paused() => Duration::ZERO,
+            _ => requested_grace(&self.container.dir, self.container.launch.spec.grace_ms),
+        };
         self.ending.request(now(), grace, cause)
     }
 
@@ -266,13 +274,23 @@ impl Life {
     fn tell(&mut self, end: End) -> Result<(), String> {
         let leftovers = self.container.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         let mut usage = self.container.members.usage();
-        if end.oom_killed {
+        if end.oom_killed && usage.oom_kills.unwrap_or(0) == 0 {
             // On v1 the kernel counts where the process was: in Docker's group, which is gone.
-            usage.oom_kills = Some(usage.oom_kills.unwrap_or(0).max(1));
+            usage.oom_kills = Some(1);
+            usage.limit_ooms = None;
         }
         let times = [self.started_unix_ms, unix_ms()];
-        let exit = Exit::new(end.outcome, &self.ending, times, usage, leftovers);
-        write_exit(&self.container.dir, &exit)
+        let mut exit = Exit::new(end.outcome, &self.ending, times, usage, leftovers);
+        if let Outcome::NotStarted(error) = &exit.outcome {
+            exit.shell_code = shell_code(error).map(i32::from);
+        }
+        exit.observed.was_paused = self.fence.as_ref().is_some_and(Fence::has_paused);
+        let Container { dir, launch, .. } = &*self.container;
+        if output_check::needs_inputs_removed(launch, &exit) {
+            TemporaryInputs::of(launch).remove(dir);
+        }
+        output_check::examine(dir, launch, &mut exit);
+        write_exit(dir, &exit)
     }
 
     /// Removes the container; its image stays.
@@ -291,6 +309,19 @@ impl Life {
             }
         }
     }
+}
+
+/// What a shell returns for a program that it cannot execute. Docker's API says that only in the words of its runtime.
+fn shell_code(error: &str) -> Option<u8> {
+    let (_, cause) = error.split_once("exec: ")?;
+    let is_missing = ["no such file", "not found"].iter().any(|words| cause.contains(words));
+    Some(if is_missing { NO_PROGRAM } else { NOT_EXECUTABLE })
+}
+
+async fn fence_is_due(fence: &mut Option<Fence>) -> &mut Fence {
+    let Some(fence) = fence else { return pending().await };
+    sleep(fence.until_next_poll()).await;
+    fence
 }
 
 fn removed() -> Outcome {

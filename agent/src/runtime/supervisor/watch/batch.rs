@@ -70,6 +70,7 @@ impl Watch {
             let is_clean = exit.outcome == Outcome::Exited(0)
                 && !exit.kill_requested
                 && exit.usage.oom_kills.unwrap_or(0) == 0
+                && exit.observed.is_empty()
                 && !self.has_children;
             result.finished_ms = Some(exit.finished_unix_ms);
             let goes_on = is_clean

@@ -73,8 +73,10 @@ pub struct Agent {
     pub lent_offered: Amounts,
     /// What its tasks use, as far as it was measured.
     pub used: Amounts,
-    /// When the stream broke.
+    /// Since when it is silent, once its stream has broken.
     pub gone_since: Option<Time>,
+    /// Of its last heartbeat on the present stream.
+    pub(crate) last_heartbeat: Option<Time>,
     /// Predicted peak of guaranteed work and system, when there was a report.
     pub forecast: Option<Amounts>,
     /// Predicted peaks of its guaranteed tasks, added up.
@@ -129,6 +131,7 @@ impl Agent {
             offers: SmallVec::new(),
             filters: Default::default(),
             gone_since: None,
+            last_heartbeat: None,
             forecast: None,
             peaks: Peaks::default(),
             would_lend: Amounts::ZERO,

@@ -15,6 +15,8 @@ use thiserror::Error;
 pub enum AgentOrder {
     /// The agent is registered; orders follow.
     Welcome,
+    /// The answer to the agent's heartbeat with this number.
+    Heartbeat(u64),
     /// Launch one task or executor.
     Launch(Arc<LaunchOrder>),
     /// Launch all of these or none, in one executor; it comes first if it is new.

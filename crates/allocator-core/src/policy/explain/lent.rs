@@ -54,7 +54,9 @@ impl State {
     pub fn max_lent(&self, agent: &Agent) -> Amounts {
         let ceiling = crate::policy::overcommit::ceiling(agent.total.amounts, &self.settings);
         let allowed_milli = agent.report.max_lent_cpus_milli.unwrap_or(u64::MAX);
-        Amounts::of(ceiling.cpus_milli().min(allowed_milli), ceiling.memory_milli_mib())
+        let allowed_memory = agent.report.max_lent_memory_milli_mib.unwrap_or(u64::MAX);
+        let memory = ceiling.memory_milli_mib().min(allowed_memory);
+        Amounts::of(ceiling.cpus_milli().min(allowed_milli), memory)
             .with_gpus(agent.gpus_to_lend_milli())
     }
 

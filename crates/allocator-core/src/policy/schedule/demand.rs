@@ -59,6 +59,10 @@ impl<'a> Demand<'a> {
         (is_in_quota && demand.is_in_limits(state, Amounts::ZERO)).then_some(demand)
     }
 
+    pub(crate) fn may_preempt(&self) -> bool {
+        !self.request.nodes.as_ref().is_some_and(|nodes| nodes.only_free)
+    }
+
     pub(crate) fn total(&self) -> Amounts {
         self.each.times(self.tasks)
     }

@@ -99,6 +99,9 @@ impl<'a> Planner<'a> {
 
     /// Makes room for all tasks of a demand, or changes nothing. `most_work` bounds the work that is lost.
     pub(crate) fn preempt(&mut self, demand: &Demand<'_>, claim: Claim, most_work: f64) -> bool {
+        if !demand.may_preempt() {
+            return false;
+        }
         let groups = self.nodes.iter().filter_map(|node| demand.group_of(self.state, node.agent));
         if demand.tasks == 1 {
             return self.preempt_one(demand, claim, None, most_work).is_some();

@@ -4,10 +4,12 @@ use super::{Upload, Uploaded};
 use crate::{
     checkpoint::Checkpoint,
     context::{FileProblem, Now},
+    interruptions::Interruptions,
     job::Job,
     results::ResultState,
     stored::{Stored, StoredOutput},
     task::Phase,
+    verdict::{Interruption, Verdict},
 };
 use headroom_allocator_core::time::Time;
 use std::time::Duration;
@@ -75,6 +77,12 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
     let is_final_answer = is_last && !matches!(answer, Uploaded::Failed(_));
     let is_requested =
         is_final_answer && checkpoints.awaited.take().is_some_and(|it| it.is_requested);
+    // After the signal of a preemption or drain, a task exits with 85 whether or not it has anything to save.
+    let is_own_request = is_requested
+        && job
+            .attempts
+            .by_handle(&upload.task_id, handle)
+            .is_some_and(|it| it.verdict == Verdict::Interrupted(Interruption::Checkpoint));
     let mut is_new = false;
     match answer {
         Uploaded::Archives(mut packed) => match packed.archives.pop() {
@@ -107,17 +115,18 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
     if is_new {
         // A task that gets on is in no crash loop.
         job.controller.waits.remove(&position);
+        job.tasks.update(position, |task| task.interruptions = Interruptions::NONE);
         if let Some(progress) = job.launches.get_mut(&handle).and_then(|it| it.progress.as_mut()) {
             progress.unsaved = Duration::ZERO;
         }
     }
     // A task may be stopped before it has anything to save.
-    if problem.is_empty() || problem == EMPTY && is_last && !is_requested {
+    if problem.is_empty() || problem == EMPTY && is_last && !is_own_request {
         job.controller.failing_checkpoints.remove(&position);
         return is_new;
     }
     // It would repeat the same work for ever.
-    if is_requested && job.tasks.get(position).phase == Phase::Waiting {
+    if is_own_request && job.tasks.get(position).phase == Phase::Waiting {
         let task_id = &upload.task_id;
         job.fail_task(
             position,

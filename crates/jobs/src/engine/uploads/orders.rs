@@ -1,7 +1,10 @@
 //! What a node is told to upload for an entry of the queue.
 
 use super::{Upload, UploadKind, UploadPath};
-use crate::{job::Job, rows, task::Phase};
+use crate::{
+    job::{Job, OutputPath},
+    task::Phase,
+};
 use headroom_allocator_core::ids::{AgentId, TaskHandle};
 
 /// `None`: the entry is superseded.
@@ -38,14 +41,8 @@ pub(super) fn checkpoint_source(job: &Job, position: usize) -> Option<Checkpoint
 }
 
 fn output_path(job: &Job, task_id: &str, output: &str) -> UploadPath {
-    let columns = &job.spec().columns;
-    let row = job.spec().position(task_id).and_then(|position| job.rows().get(position));
-    let row = row.map_or("", |it| it);
-    UploadPath {
-        name: output.to_owned(),
-        path: rows::fill(output, columns, row),
-        glob: if rows::is_glob(output) { rows::glob(output, columns, row) } else { String::new() },
-    }
+    let OutputPath { path, glob } = job.output_path(job.spec().position(task_id), output);
+    UploadPath { name: output.to_owned(), path, glob }
 }
 
 fn of_output(job: &Job, number: usize) -> Option<Upload> {

@@ -136,7 +136,9 @@ pub(super) fn order(agent: AgentId, order: AgentOrder) -> Vec<Order> {
         AgentOrder::DestroyVolume { role, volume } => vec![Order::DestroyVolume(role, volume)],
         AgentOrder::Acknowledge { task, uuid } => vec![Order::Acknowledge(task, uuid)],
         AgentOrder::Dismiss(_) => vec![Order::Refused],
-        AgentOrder::Promote { .. } | AgentOrder::ToExecutor { .. } => vec![],
+        AgentOrder::Heartbeat(_) | AgentOrder::Promote { .. } | AgentOrder::ToExecutor { .. } => {
+            vec![]
+        }
     }
 }
 

@@ -1,0 +1,217 @@
+//! What the cluster, an owner or another user causes fails no job, and uses no retry.
+
+use headroom_test_support::needs;
+use headroom_tests::{NodeSize, ReferenceCluster, Shell};
+use serde_json::Value;
+
+use super::{stop_agent, with_one_node};
+
+const SHARED: &str = "writable_paths = ['/mnt/shared']";
+const NODE: NodeSize = NodeSize { cpus: 64, memory_gib: 64 };
+
+fn attempts(user: Shell<'_>, job: &str) -> Vec<Value> {
+    let record = user.run(&format!("headroom inspect --json {job}")).json();
+    record["tasks"][0]["attempts"].as_array().expect("a list of attempts").clone()
+}
+
+/// Of each attempt of a job's only task, the oldest first: the cause, or else the verdict.
+fn causes(user: Shell<'_>, job: &str) -> Vec<String> {
+    let cause = |attempt: &Value| {
+        attempt["cause"].as_str().or(attempt["verdict"].as_str()).map(str::to_owned)
+    };
+    attempts(user, job).iter().filter_map(cause).collect()
+}
+
+/// Only the packets between the node and the allocator vanish.
+fn set_route(cluster: &ReferenceCluster, node: usize, change: &str) {
+    let allocator = cluster.allocator.address;
+    cluster.nodes[node].shell("root").out(&format!("ip route {change} blackhole {allocator}"));
+}
+
+fn with_agent_timeout(seconds: u32) -> Option<ReferenceCluster> {
+    let mut cluster = ReferenceCluster::without_nodes(&[])?;
+    cluster.allocator_settings = format!("agent_timeout = '{seconds}s'");
+    cluster.start_allocator();
+    cluster.login.shell("root").out("mkdir -m 777 /mnt/shared");
+    Some(cluster)
+}
+
+#[test]
+fn a_task_that_is_preempted_before_its_first_checkpoint_starts_again() {
+    let Some(cluster) = ReferenceCluster::with_nodes(&[NODE], "lent_max_cpus = 2") else { return };
+    let [ann, bob] = ["ann", "bob"].map(|user| cluster.laptop.shell(user));
+    ann.out("headroom run --queue -n older -c 1 sh -c 'echo ready; sleep 600'");
+    ann.until("headroom logs older | grep ready");
+    ann.write_file("load.sh", "[ $HEADROOM_ATTEMPT = 1 ] || exit 0; trap 'exit 85' USR1; sleep 600 & echo loading; wait\n");
+    ann.out("headroom run --queue -n train -c 1 --checkpoint state --signal USR1@10s --upload load.sh sh load.sh");
+    ann.until("headroom logs train | grep loading");
+    bob.out("headroom run -c 1 true");
+    ann.out("headroom wait train");
+    assert_eq!(causes(ann, "train"), ["preempted", "succeeded"]);
+}
+
+#[test]
+fn a_job_that_keeps_failing_preempts_only_once_in_a_while() {
+    let Some(cluster) = ReferenceCluster::with_nodes(&[NODE], "lent_max_cpus = 2") else { return };
+    let [ann, bob] = ["ann", "bob"].map(|user| cluster.laptop.shell(user));
+    ann.out("headroom run -n full --array 1-9 -c 1 sh -c 'echo ready; sleep 600'");
+    ann.until("[ $(headroom job logs full | grep -c ready) = 2 ]");
+    bob.out("headroom run --queue -n broken -c 1 --retries 100 false");
+    bob.until("headroom inspect broken | grep 'exit code 1'");
+    bob.until("{ headroom why broken || true; } | grep 'preempts nobody'");
+    assert_eq!(ann.out("headroom events full | grep -c preempted"), "1");
+}
+
+#[test]
+fn a_write_that_fails_on_a_full_disk_uses_no_retry_and_gives_no_short_result() {
+    needs!(Procps);
+    let disk = "mount --mkdir -t tmpfs -o size=400M,mode=755 disk state";
+    let Some(cluster) = with_one_node(disk, "lent_disk_floor_mib = 0") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let root = cluster.nodes[0].shell("root");
+    for (job, ending) in [("strict", "exit $?"), ("careless", "exit 0")] {
+        let script = format!(
+            "trap : USR1; echo ready; [ $HEADROOM_ATTEMPT != 1 ] || {{ sleep 600 & wait; }}; seq 100000 > rows; {ending}"
+        );
+        ann.out(&format!("headroom run --queue -n {job} -o rows sh -c '{script}' marker"));
+        ann.until(&format!("headroom logs {job} | grep ready"));
+    }
+    root.out("cat /dev/zero > state/backup || true; pkill -USR1 -f --ns $$ --nslist net '^sh -c trap.* marker$'");
+    root.until("[ $(ls state/meta/containers/*/exit.json | wc -l) = 2 ] || find state -name rows -size 0 | wc -l | grep 2");
+    root.out("rm state/backup");
+    for job in ["strict", "careless"] {
+        ann.out(&format!(
+            "headroom wait {job}; headroom job fetch {job}; seq 100000 | cmp - {job}/rows"
+        ));
+        assert_eq!(causes(ann, job).first().map(String::as_str), Some("disk_full"));
+    }
+}
+
+#[test]
+fn an_exit_while_the_agent_is_down_has_its_own_time() {
+    needs!(Procps);
+    let Some(mut cluster) = with_one_node("true", "") else { return };
+    cluster.laptop.shell("ann").out("headroom run -d -n short sleep 611");
+    stop_agent(&cluster);
+    let root = cluster.nodes[0].shell("root");
+    root.out("pkill -f --ns $$ --nslist net '^sleep 611'");
+    root.until("ls state/meta/containers/*/exit.json");
+    let exited_by_ms: u64 = root.out("date +%s%3N").parse().expect("a time");
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(ann.run("headroom wait short").code, 143);
+    assert!(attempts(ann, "short")[0]["finished_ms"].as_u64() <= Some(exited_by_ms));
+}
+
+#[test]
+fn a_limit_on_all_lent_tasks_bounds_the_offers_and_its_kills_are_no_failures() {
+    needs!(Procps);
+    let Some(mut cluster) = with_one_node("true", "") else { return };
+    cluster.nodes[0].shell("root").out(&format!(
+        r"lent=$(tr '\0' '\n' < /proc/{}/cmdline | grep -A 1 -e --cgroup-parent | tail -n 1)-revocable
+        echo 700M > $(ls /sys/fs/cgroup/$lent/memory.max /sys/fs/cgroup/memory/$lent/memory.limit_in_bytes)",
+        cluster.daemon_pids()[0]
+    ));
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue -n large -m 1GiB true");
+    ann.until("{ headroom why large || true; } | grep '700 MiB'");
+
+    ann.write_file(
+        "grow",
+        "$SIG{USR1} = sub {}; $| = 1; print qq(ready\\n); sleep 600 if $ENV{HEADROOM_ATTEMPT} == 1;
+        $held = 'x'; $held x= 400 << 20; sleep 3;\n",
+    );
+    ann.out("headroom run -n growing --array 1-3 --upload grow perl grow");
+    ann.until("[ $(headroom job logs growing | grep -c ready) = 3 ]");
+    stop_agent(&cluster);
+    let root = cluster.nodes[0].shell("root");
+    root.out("pkill -USR1 -f --ns $$ --nslist net '^perl grow'");
+    root.until("[ $(ls state/meta/containers/*/exit.json | wc -l) = 3 ]");
+    root.out("grep -E '\"oom_kills\": ?1' state/meta/containers/*/exit.json");
+    cluster.join(0, "");
+    cluster.laptop.shell("ann").out("headroom wait growing");
+}
+
+#[test]
+fn a_task_that_writes_to_a_shared_directory_never_runs_beside_its_next_attempt() {
+    let Some(mut cluster) = with_agent_timeout(8) else { return };
+    cluster.join(0, SHARED);
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "tick.sh",
+        "cd /mnt/shared; trap 'echo $HEADROOM_ATTEMPT >> ticks' TERM
+        until [ -e stop ]; do echo $HEADROOM_ATTEMPT >> ticks; sleep 0.1; done\n",
+    );
+    ann.out("headroom run --queue -n tick --upload tick.sh sh tick.sh");
+    ann.until("grep 1 /mnt/shared/ticks");
+    cluster.join(1, SHARED);
+    let ann = cluster.login.shell("ann");
+    set_route(&cluster, 0, "add");
+    ann.until("[ $(grep -c 2 /mnt/shared/ticks) -ge 10 ]");
+    set_route(&cluster, 0, "del");
+    cluster.nodes[0].shell("root").until("! ls state/meta/containers/*/supervisor.json");
+    ann.out("touch /mnt/shared/stop; headroom wait tick");
+    assert_eq!(ann.out("uniq /mnt/shared/ticks"), "1\n2");
+    assert_eq!(causes(ann, "tick"), ["node_lost", "succeeded"]);
+}
+
+#[test]
+fn an_outage_of_the_allocator_only_pauses_such_a_task_and_no_other() {
+    needs!(Procps);
+    let Some(mut cluster) = with_agent_timeout(8) else { return };
+    cluster.join(0, SHARED);
+    cluster.join(1, "");
+    let ann = cluster.login.shell("ann");
+    let script = "echo ready; until [ -e /mnt/shared/stop ]; do sleep 0.1; done";
+    for (job, node) in [("shared", "node1"), ("private", "node2")] {
+        ann.out(&format!("headroom run --queue -n {job} --node {node} sh -c '{script}' {job}"));
+        ann.until(&format!("headroom logs {job} | grep ready"));
+    }
+    cluster.kill_allocator();
+    let is_stopped = |job: &str| {
+        format!(
+            "ps -o stat= -p $(pgrep -o -f --ns $$ --nslist net '^sh -c echo ready.* {job}$') | grep T"
+        )
+    };
+    cluster.nodes[0].shell("root").until(&is_stopped("shared"));
+    assert_ne!(cluster.nodes[1].shell("root").run(&is_stopped("private")).code, 0);
+    cluster.start_allocator();
+    let ann = cluster.login.shell("ann");
+    ann.out("touch /mnt/shared/stop; headroom wait shared");
+    assert_eq!(causes(ann, "shared"), ["succeeded"]);
+}
+
+#[test]
+fn a_success_on_a_lost_node_is_explained_if_the_task_may_start_only_once() {
+    needs!(Procps);
+    let Some(mut cluster) = with_agent_timeout(8) else { return };
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue --no-requeue -n once -o result sh -c 'echo ready; sleep 612; echo whole > result'");
+    ann.until("headroom logs once | grep ready");
+    set_route(&cluster, 0, "add");
+    let root = cluster.nodes[0].shell("root");
+    root.out("pkill -f --ns $$ --nslist net '^sleep 612'");
+    ann.fails("headroom wait once", "was lost with its node");
+    let allocator = cluster.daemon_pids()[1];
+    cluster.operator().out(&format!("grep 'the node is lost' /proc/{allocator}/fd/2"));
+    set_route(&cluster, 0, "del");
+    ann.until("headroom inspect once | grep 'succeeded after its node had been given up'");
+    ann.fails("headroom job fetch once", "had already failed when its node was lost");
+    assert_eq!(ann.out("cat once/result"), "whole");
+}
+
+#[test]
+fn a_cancellation_during_an_interruption_stands_and_keeps_the_checkpoint() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("save.sh", "trap 'echo saved > state/work; echo warned' USR1; echo ready; while :; do sleep 0.1; done\n");
+    ann.out("headroom run --queue -n slow --checkpoint state --signal USR1@5m --upload save.sh sh save.sh");
+    ann.until("headroom logs slow | grep ready");
+    let _drain = cluster.operator().spawn("headroom drain node1");
+    ann.until("headroom logs slow | grep warned");
+    ann.out("headroom kill --grace 0s slow");
+    ann.fails("headroom wait slow", "by ann");
+    assert_eq!(attempts(ann, "slow").len(), 1);
+    ann.until("headroom job fetch slow --checkpoint && grep saved slow/state/work");
+}
