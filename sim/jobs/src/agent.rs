@@ -70,6 +70,11 @@ impl Task {
         self.phase == Phase::Serves
     }
 
+    /// Whether its program has started, and nobody has asked it to stop.
+    pub(crate) fn runs(&self) -> bool {
+        matches!(self.phase, Phase::Warms | Phase::Serves)
+    }
+
     pub(crate) fn is_alive(&self) -> bool {
         self.phase != Phase::Over
     }
@@ -79,13 +84,30 @@ impl Task {
         self.tell(state, reason, None);
     }
 
-    pub(crate) fn exit(&mut self, code: u32) {
-        match code {
-            0 => self.end(TaskState::Finished, Reason::None),
-            _ => self.end(TaskState::Failed, Reason::CommandFailed),
+    /// `facts`: what its node has observed.
+    pub(crate) fn end_with(
+        &mut self,
+        state: TaskState,
+        reason: Reason,
+        exit_code: Option<i32>,
+        facts: &ContainerStatus,
+    ) {
+        self.end(state, reason);
+        for update in self.updates.back_mut().into_iter().chain(&mut self.newest) {
+            update.exit_code = exit_code;
+            update.signal = update.signal.filter(|_| exit_code.is_none());
+            // Protobuf merges messages that follow each other.
+            let container = update.container.as_deref().unwrap_or_default();
+            update.container = Some([container, &facts.encode_to_vec()].concat().into());
         }
-        let updates = self.updates.back_mut().into_iter().chain(&mut self.newest);
-        updates.for_each(|update| update.exit_code = Some(code.cast_signed()));
+    }
+
+    pub(crate) fn exit(&mut self, code: u32) {
+        let (state, reason) = match code {
+            0 => (TaskState::Finished, Reason::None),
+            _ => (TaskState::Failed, Reason::CommandFailed),
+        };
+        self.end_with(state, reason, Some(code.cast_signed()), &ContainerStatus::default());
     }
 
     fn tell(&mut self, state: TaskState, reason: Reason, check: Option<i32>) {

@@ -6,6 +6,7 @@ mod array;
 mod bad_node;
 mod checkpoints;
 mod descriptions;
+mod disturbances;
 #[cfg(test)]
 mod examples;
 mod leader;
@@ -68,6 +69,13 @@ enum Run {
     },
     /// An array with checkpoints while tasks are preempted, nodes are cut off and leaders die
     Checkpoints {
+        #[arg(long, default_value_t = 0)]
+        first_seed: u64,
+        #[arg(long, default_value_t = 1_000)]
+        seeds: u64,
+    },
+    /// Every disturbance against every kind of job
+    Disturbances {
         #[arg(long, default_value_t = 0)]
         first_seed: u64,
         #[arg(long, default_value_t = 1_000)]
@@ -153,6 +161,10 @@ enum Planted {
     SharesByRole,
     /// A preemption counts as the task's failure
     PreemptionsCharged,
+    /// An exit with 85 after the signal of a preemption counts as the task's own request
+    EmptyCheckpointFails,
+    /// Only the exit status counts, and not what the node has observed
+    FactsIgnored,
     /// A task is preempted although all have their shares
     Restless,
 }
@@ -169,6 +181,10 @@ enum Violation {
     WrongAnswer { difference: String, history: String },
     #[error("a failed start or a preemption has used a retry at {at:?}")]
     RetryCharged { at: Duration },
+    #[error("a healthy job of the kind {kind:?} has failed at {at:?}: {cause:?}")]
+    JobFailed { kind: disturbances::JobKind, cause: Option<String>, at: Duration },
+    #[error("task {task} has succeeded with only {done} steps of its work")]
+    Incomplete { task: String, done: String },
     #[error("task {task} was retried on the node that had failed it")]
     SameNode { task: String },
     #[error("the bad node is not set aside at {at:?}")]
@@ -206,6 +222,9 @@ fn main() -> ExitCode {
         Run::BadNode { first_seed, seeds } => bad_nodes(first_seed..first_seed + seeds, planted),
         Run::Checkpoints { first_seed, seeds } => {
             resumptions(first_seed..first_seed + seeds, planted)
+        }
+        Run::Disturbances { first_seed, seeds } => {
+            verdicts(first_seed..first_seed + seeds, planted)
         }
         Run::Pipelines { first_seed, seeds } => results(first_seed..first_seed + seeds, planted),
         Run::Sharing { first_seed, seeds } => shares(first_seed..first_seed + seeds, planted),
@@ -254,6 +273,25 @@ fn resumptions(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
     };
     let resumed = seeds.clone().map(run).sum::<Result<usize, _>>()?;
     println!("seeds {seeds:?}: no violation; {resumed} attempts began with a checkpoint");
+    Ok(())
+}
+
+fn verdicts(seeds: std::ops::Range<u64>, planted: Option<Planted>) -> Ran {
+    let mut coverage = disturbances::Coverage::new();
+    for seed in seeds.clone() {
+        disturbances::run(seed, planted, &mut coverage)
+            .map_err(|violation| format!("seed {seed}: {violation}"))?;
+    }
+    let gaps = disturbances::gaps(&coverage);
+    if !gaps.is_empty() {
+        return Err(format!("seeds {seeds:?}: no violation, but these never met: {gaps:?}").into());
+    }
+    println!(
+        "seeds {seeds:?}: no violation; {} hits in {} pairs of a disturbance and a kind of job, at least {} in each",
+        coverage.values().sum::<usize>(),
+        coverage.len(),
+        coverage.values().min().unwrap_or(&0)
+    );
     Ok(())
 }
 

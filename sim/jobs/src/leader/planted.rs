@@ -10,10 +10,13 @@ use headroom_allocator_core::{
     tasks::{Reason, TaskState, TaskStatus},
 };
 use headroom_jobs::{
+    checkpoint::EXIT_CODE,
     context::Now,
     engine::{Engine, Returned},
     task::Phase,
 };
+use headroom_proto::v1::ContainerStatus;
+use prost::Message as _;
 use std::{sync::Arc, time::Duration};
 
 /// Whether a command of the engine does not reach the core.
@@ -61,6 +64,17 @@ pub(super) fn misread(
         }
         Some(Planted::PreemptionsCharged) if status.reason == Reason::Preempted => {
             status.reason = Reason::CommandFailed;
+        }
+        Some(Planted::EmptyCheckpointFails) if status.exit_code == Some(EXIT_CODE) => {
+            status.state = TaskState::Failed;
+            status.reason = Reason::CommandFailed;
+        }
+        Some(Planted::FactsIgnored) => {
+            let container =
+                ContainerStatus::decode(status.container.as_deref().unwrap_or_default());
+            let container =
+                ContainerStatus { disk_was_full: false, ..container.unwrap_or_default() };
+            status.container = Some(container.encode_to_vec().into());
         }
         Some(Planted::FailuresOverlooked)
             if status.state == TaskState::Failed && is_on(machine, *agent, BAD) =>

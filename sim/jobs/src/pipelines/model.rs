@@ -111,7 +111,7 @@ impl Model {
             if job.is_finished() {
                 let files: BTreeSet<_> =
                     successes.iter().filter_map(|it| it.file.clone()).collect();
-                let has_gaps = files.len() < job.counts().total as usize;
+                let has_gaps = successes.len() < job.counts().total as usize;
                 own.versions.push(Version {
                     files,
                     has_succeeded: job.state() == succeeded,

@@ -67,7 +67,7 @@ impl Run<'_> {
         let record =
             leader.jobs.engine.job(job).map(|job| records::job_out(job, &leader.viewer(USER)));
         if version.has_gaps && record.is_some_and(|record| record.input_warnings.is_empty()) {
-            return Err(wrong("it lacks outputs, without a warning"));
+            return Err(wrong("it lacks tasks, without a warning"));
         }
         if files.iter().any(|id| !self.store.files.contains(id) && !self.store.lost.contains(id)) {
             return Err(wrong("the store has deleted a part"));

@@ -62,6 +62,7 @@ impl Run<'_> {
             });
         } else {
             framework.outputs.push(OUTPUT.into());
+            framework.optional_outputs.push(OUTPUT.into());
         }
         let is_accepted = self.world.leader.submit(USER, framework).is_ok();
         if is_accepted {
