@@ -17,6 +17,14 @@ pub(super) fn images(project: &Project, again: bool) -> Result<(), Failure> {
         let (Some(build), None) = (&service.build, &service.process) else { continue };
         let image = container::image(project, service);
         if again || service.pull == PullPolicy::Build || !has(&image)? {
+            if let Some(key) = build.unsupported.first() {
+                let message = format!(
+                    "Headroom cannot apply `build.{key}` of {}; run `docker compose build`, and then this \
+                     command without --build",
+                    service.name
+                );
+                return Err(Failure::Call { action: "cannot build an image", message });
+            }
             output::note(format!("building {image}"));
             run(&image, build, service.container.platform.as_deref())?;
         }
@@ -38,6 +46,7 @@ fn run(image: &str, build: &Build, platform: Option<&str>) -> Result<(), Failure
     }
     docker.args(platform.iter().flat_map(|platform| ["--platform", platform]));
     docker.args(build.target.iter().flat_map(|target| ["--target", target]));
+    docker.args(build.no_cache.then_some("--no-cache")).args(build.pull.then_some("--pull"));
     let arguments = build.args.iter().map(|(name, value)| format!("{name}={value}"));
     arguments.for_each(|argument| _ = docker.args(["--build-arg", &argument]));
     docker.args(build.cache_from.iter().flat_map(|source| ["--cache-from", source]));

@@ -58,8 +58,7 @@ fn ignored(key: &Ignored) -> String {
         1 => String::new(),
         times => format!(" and {} more", times - 1),
     };
-    let reason = key.reason.map(|reason| format!("  ({reason})")).unwrap_or_default();
-    format!("\n  {}  {}:{}{more}{reason}", key.key, key.file, key.line)
+    format!("\n  {}  {}:{}{more}  ({})", key.key, key.file, key.line, key.reason)
 }
 
 fn row(service: &Service) -> [Item; COLUMNS.len()] {

@@ -65,6 +65,15 @@ pub(super) async fn of(
     {
         nodes = vec![home.to_owned()];
     }
+    let mut placed = project.services.iter().filter(|service| !service.constraints.is_empty());
+    if let Some(service) = placed.next().filter(|_| job.on_one_node && nodes.len() > 1) {
+        return Err(Failure::Usage(format!(
+            "`deploy.placement.constraints` of {} count only with --spread, and it could start on any of {} \
+             nodes; add --spread, or choose one with --node",
+            service.name,
+            nodes.len()
+        )));
+    }
     let misfits = warnings(project, &job, &spread.nodes);
     Ok(Proposal { job, known, misfits, nodes, agents: spread.nodes })
 }

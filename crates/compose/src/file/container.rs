@@ -178,7 +178,7 @@ fn limits(
     match deploy::amount(fields, "cpu_shares", COUNT, |text| text.parse().ok())?.zip(place) {
         Some((shares, place)) if shares > DEFAULT_CPU_SHARES => {
             let reason = "above 1024 it needs a reservation: deploy.resources.reservations.cpus";
-            unread.add_because("cpu_shares", &place, Some(reason));
+            unread.add_because("cpu_shares", &place, reason);
         }
         shares => container.cpu_shares = shares.and_then(|(shares, _)| shares.try_into().ok()),
     }
@@ -222,7 +222,7 @@ fn hooks(
     for node in service.list("post_start")? {
         let wrong = node.wrong("post_start", "`command` too");
         let mut fields = Fields::new(node, "post_start.")?;
-        let command = command(&mut fields, "command", unread)?;
+        let command = command(&mut fields, "command")?;
         hooks.push(Hook {
             command: command.filter(|words| !words.is_empty()).ok_or(wrong)?,
             user: fields.word("user")?,
@@ -235,11 +235,7 @@ fn hooks(
     Ok(hooks)
 }
 
-pub(super) fn command(
-    fields: &mut Fields,
-    key: &str,
-    unread: &mut Unread,
-) -> Result<Option<Vec<String>>, Error> {
+pub(super) fn command(fields: &mut Fields, key: &str) -> Result<Option<Vec<String>>, Error> {
     let Some(node) = fields.take(key) else { return Ok(None) };
     let Value::Text { text, .. } = &node.value else {
         let words = node.into_list(key)?.into_iter().map(|word| word.into_text(key));
@@ -248,9 +244,11 @@ pub(super) fn command(
     let Some((words, rest)) = words::split(text) else {
         return Err(node.wrong(key, "the closing quote too"));
     };
-    if !rest.is_empty() {
-        // No shell reads the command. Compose drops this without a word.
-        unread.add(&format!("{key}: {rest}"), &node.place);
+    // Docker Compose drops the rest without a word, and the service succeeds without that work.
+    if !["", ";", "&"].contains(&rest) {
+        let why = "no shell reads the line, so all from its first ; & | < or > on would be dropped; write \
+                   sh -c \"...\", or put that sign into quotes";
+        return Err(node.place.refusal(key, why));
     }
     Ok(Some(words))
 }

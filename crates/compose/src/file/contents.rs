@@ -37,13 +37,14 @@ impl Contents {
         Ok(Self { configs: read("configs", "configs.")?, secrets: read("secrets", "secrets.")? })
     }
 
-    /// The secrets of a build. One without a value is only reported, because the image may not need to be built.
+    /// The secrets of a build. `None`: one has no value. That is only reported, because the image may not need to be
+    /// built.
     pub(super) fn of_build(
         &self,
         build: &mut Fields,
         variables: &Variables,
         unread: &mut Unread,
-    ) -> Result<Vec<MountedFile>, Error> {
+    ) -> Result<Option<Vec<MountedFile>>, Error> {
         let mut secrets = Vec::new();
         for node in build.list("secrets")? {
             let place = node.place.clone();
@@ -52,10 +53,13 @@ impl Contents {
                     let target = file.target.trim_start_matches("/run/secrets/").to_owned();
                     secrets.push(MountedFile { target, ..file });
                 }
-                Err(_) => unread.add_because("build.secrets", &place, Some(NO_VALUE)),
+                Err(_) => {
+                    unread.add_because("build.secrets", &place, NO_VALUE);
+                    return Ok(None);
+                }
             }
         }
-        Ok(secrets)
+        Ok(Some(secrets))
     }
 
     /// Those that a service sees as files.
@@ -105,6 +109,9 @@ fn content(
     } else {
         fields.text("content")?.map(Content::Text)
     };
+    for key in ["environment", "content"] {
+        fields.refuse(key, "it has two sources; remove one")?;
+    }
     // Only Swarm has an object that could carry them.
     fields.skip(&["labels"]);
     fields.close(unread);

@@ -70,12 +70,21 @@ pub enum Problem {
     Endless(&'static str),
     #[error("`{key}` is refused: {why}")]
     Refused { key: String, why: &'static str },
+    #[error("Compose has no key `{key}` at this place; {}", correction(.similar.as_deref()))]
+    UnknownKey { key: String, similar: Option<String> },
     #[error("there is no Compose file in this directory or above it")]
     NoFile,
     #[error("the project has no name; give it one with -p, or with `name:` in the file")]
     NoName,
     #[error("Headroom does not read {}; remove that, or leave out --strict", .0.join(", "))]
     Unread(Vec<String>),
+}
+
+fn correction(similar: Option<&str>) -> String {
+    match similar {
+        Some(key) => format!("write `{key}`, or remove it"),
+        None => "check its indentation, or begin a key of your own with `x-`".to_owned(),
+    }
 }
 
 fn reason(message: &str) -> String {

@@ -2,6 +2,7 @@
 
 use super::{
     error::{Error, Problem},
+    fields::check_keys,
     merge::{Level, merge},
     node::{Map, Node, Value},
     reader::{MAX_CHAIN, Reader},
@@ -67,6 +68,7 @@ fn reference(extends: Node) -> Result<(Option<String>, String), Error> {
     }
     let wrong = extends.wrong("extends", EXPECTED);
     let mut map = extends.into_map("extends")?;
+    check_keys(&map, "extends.", &["service", "file"])?;
     let service = map.remove("service").ok_or(wrong)?.into_text("service")?;
     let file = map.remove("file").map(|file| file.into_text("file")).transpose()?;
     Ok((file, service))

@@ -1,32 +1,44 @@
-//! The keys of a map, taken out one by one. What is left at the end is read by nobody.
+//! The keys of a map, taken out one by one. What is left at the end is reported as ignored, or refused.
 
 use super::{
     error::{Error, Problem},
     forms,
     node::{Map, Node, Place, Value},
     project::Ignored,
-    reasons, scalar,
+    reasons::{self, Treatment},
+    scalar,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Keys that nothing reads, each named once.
+/// A key that differs from a known one by at most so many letters is probably misspelt.
+const MAX_TYPOS: usize = 2;
+
+/// Keys that nothing reads.
 #[derive(Default)]
-pub(super) struct Unread(BTreeMap<String, Ignored>);
+pub(super) struct Unread {
+    /// Each is named once.
+    ignored: BTreeMap<String, Ignored>,
+    /// The first one that must not be ignored.
+    error: Option<Error>,
+}
 
 impl Unread {
-    pub(super) fn add(&mut self, key: &str, place: &Place) {
-        self.add_because(key, place, reasons::of(key));
-    }
-
-    pub(super) fn add_because(&mut self, key: &str, place: &Place, reason: Option<&'static str>) {
+    pub(super) fn add_because(&mut self, key: &str, place: &Place, reason: &'static str) {
         let (key, file) = (key.to_owned(), place.file());
         let new = Ignored { key: key.clone(), file, line: place.line, times: 0, reason };
-        self.0.entry(key).or_insert(new).times += 1;
+        self.ignored.entry(key).or_insert(new).times += 1;
     }
 
-    /// In the order of the files. `is_strict`: there must be none.
+    pub(super) fn refuse(&mut self, error: Error) {
+        self.error.get_or_insert(error);
+    }
+
+    /// The ignored ones, in the order of the files. `is_strict`: there must be none.
     pub(super) fn finish(self, is_strict: bool) -> Result<Vec<Ignored>, Error> {
-        let mut list: Vec<_> = self.0.into_values().collect();
+        if let Some(error) = self.error {
+            return Err(error);
+        }
+        let mut list: Vec<_> = self.ignored.into_values().collect();
         list.sort_by(|a, b| (&a.file, a.line).cmp(&(&b.file, b.line)));
         if let Some(first) = list.first().filter(|_| is_strict) {
             let fault = Problem::Unread(list.iter().map(|ignored| ignored.key.clone()).collect());
@@ -42,17 +54,20 @@ pub(super) struct Fields {
     path: &'static str,
     pub(super) place: Place,
     map: Map,
+    /// The keys that were looked for.
+    known: Vec<String>,
 }
 
 impl Fields {
     pub(super) fn new(node: Node, path: &'static str) -> Result<Self, Error> {
         let place = node.place.clone();
         let name = if path.is_empty() { "this" } else { path.trim_end_matches('.') };
-        Ok(Self { path, place, map: node.into_map(name)? })
+        Ok(Self { path, place, map: node.into_map(name)?, known: Vec::new() })
     }
 
     /// The value of a key; `None` if it is absent or null.
     pub(super) fn take(&mut self, key: &str) -> Option<Node> {
+        self.known.push(key.to_owned());
         self.map.remove(key).filter(|node| !node.is_null())
     }
 
@@ -76,12 +91,13 @@ impl Fields {
     /// Reports a key as ignored, though it is read in other cases.
     pub(super) fn ignore(&mut self, key: &str, reason: &'static str, unread: &mut Unread) {
         if let Some(node) = self.take(key) {
-            unread.add_because(&format!("{}{key}", self.path), &node.place, Some(reason));
+            unread.add_because(&format!("{}{key}", self.path), &node.place, reason);
         }
     }
 
     /// These keys change nothing here.
     pub(super) fn skip(&mut self, keys: &[&str]) {
+        self.known.extend(keys.iter().map(|key| (*key).to_owned()));
         self.map.retain(|key, _| !keys.contains(&key.as_str()));
     }
 
@@ -182,10 +198,30 @@ impl Fields {
         self.take(key).map(|node| Self::new(node, path)).transpose()
     }
 
-    /// Remembers the keys that are left. Those with `x-` are for other programs.
+    /// Reports or refuses the keys that are left. Those with `x-` are for other programs.
     pub(super) fn close(self, unread: &mut Unread) {
-        for (key, node) in self.map.into_iter().filter(|(key, _)| !key.starts_with("x-")) {
-            unread.add(&format!("{}{key}", self.path), &node.place);
+        for (name, node) in self.map.iter().filter(|(name, _)| !name.starts_with("x-")) {
+            let key = format!("{}{name}", self.path);
+            match reasons::of(&key) {
+                Some(Treatment::Ignored(reason)) => unread.add_because(&key, &node.place, reason),
+                Some(Treatment::Refused(why)) => unread.refuse(node.place.refusal(&key, why)),
+                None => unread.refuse(unknown_key(self.path, name, &node.place, &self.known)),
+            }
         }
     }
+}
+
+/// Fails if a map has another key than the `known` ones. `path`: the keys that lead to it.
+pub(super) fn check_keys(map: &Map, path: &str, known: &[&str]) -> Result<(), Error> {
+    match map.iter().find(|(name, _)| !known.contains(&name.as_str()) && !name.starts_with("x-")) {
+        Some((name, node)) => Err(unknown_key(path, name, &node.place, known)),
+        None => Ok(()),
+    }
+}
+
+fn unknown_key(path: &str, name: &str, place: &Place, known: &[impl AsRef<str>]) -> Error {
+    let typos = |key: &&str| strsim::damerau_levenshtein(&name.to_lowercase(), key);
+    let similar = known.iter().map(AsRef::as_ref).min_by_key(typos);
+    let similar = similar.filter(|key| typos(key) <= MAX_TYPOS).map(str::to_owned);
+    place.error(Problem::UnknownKey { key: format!("{path}{name}"), similar })
 }

@@ -2,7 +2,9 @@
 
 use super::{
     error::{Error, Problem},
-    extends, forms,
+    extends,
+    fields::check_keys,
+    forms,
     merge::{Level, merge},
     node::{Map, Node, Place, Source, Value},
     reader::{MAX_CHAIN, Reader},
@@ -63,6 +65,7 @@ fn include(
         Value::Text { .. } => Map::from([("path".to_owned(), entry)]),
         _ => entry.into_map("include")?,
     };
+    check_keys(&entry, "include.", &["path", "env_file", "project_directory"])?;
     let mut paths = |key: &str| {
         let list = entry.remove(key).map(forms::items).map(|list| list.into_list(key));
         let paths = list.transpose()?.unwrap_or_default().into_iter();

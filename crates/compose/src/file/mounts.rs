@@ -61,7 +61,10 @@ fn short(text: &str, place: &Place, unread: &mut Unread) -> Option<Mount> {
             _ if PROPAGATIONS.contains(&flag) => options.propagation = Some(flag.to_owned()),
             // Hints for Docker Desktop, without a meaning on Linux.
             "" | "cached" | "delegated" | "consistent" => {}
-            _ => unread.add(&format!("volumes: {flag}"), place),
+            _ => {
+                let why = "Docker has no such option for a mount; write ro, rw, z, Z or nocopy";
+                unread.refuse(place.refusal(&format!("volumes: {flag}"), why));
+            }
         }
     }
     let is_whole = parts.iter().all(|part| !part.is_empty());

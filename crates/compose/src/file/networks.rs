@@ -26,7 +26,20 @@ pub(super) fn declared(
         let mut fields = Fields::new(node, "networks.")?;
         let (name, external) = shared::name(&mut fields, project, &key)?;
         let network = match external {
-            true => Network { name, external, ..Network::default() },
+            true => {
+                for key in [
+                    "driver",
+                    "driver_opts",
+                    "enable_ipv4",
+                    "enable_ipv6",
+                    "internal",
+                    "ipam",
+                    "labels",
+                ] {
+                    fields.ignore(key, shared::EXISTS, unread);
+                }
+                Network { name, external, ..Network::default() }
+            }
             false => definition(name, &mut fields, unread)?,
         };
         // Every container may attach to a network that is not Swarm's.

@@ -10,6 +10,14 @@ use std::collections::BTreeMap;
 
 const KEY: &str = "x-headroom";
 const PATH: &str = "x-headroom.";
+/// Keys of a container that a process does not miss.
+const WITHOUT_EFFECT: &str = "
+    cap_add cgroup container_name cpu_shares device_cgroup_rules devices domainname expose external_links hostname init
+    ipc label_file labels links logging memswap_limit oom_score_adj pid platform privileged pull_policy shm_size
+    stdin_open storage_opt tty userns_mode uts";
+/// Those that would change what it does.
+const NEEDS_CONTAINER: &str =
+    "dns dns_opt dns_search extra_hosts group_add post_start stop_signal sysctls ulimits";
 
 /// Of the whole file.
 pub(super) fn spread(file: &mut Fields, unread: &mut Unread) -> Result<bool, Error> {
@@ -31,6 +39,12 @@ pub(super) fn process(
     let Some(node) = command else { return Ok(None) };
     refuse_confinement(service, networks)?;
     service.ignore("networks", "a process is on the network of its node", unread);
+    for key in WITHOUT_EFFECT.split_whitespace() {
+        service.ignore(key, "it is a setting of containers, and this service is a process", unread);
+    }
+    for key in NEEDS_CONTAINER.split_whitespace() {
+        service.refuse(key, "a process would run without it; remove it, or use an image")?;
+    }
     if let Value::Text { text, .. } = &node.value {
         return Ok(Some(["/bin/sh", "-c", text].map(str::to_owned).to_vec()));
     }

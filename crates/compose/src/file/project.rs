@@ -62,7 +62,7 @@ pub struct Ignored {
     pub line: usize,
     pub times: usize,
     /// Why, or what holds instead.
-    pub reason: Option<&'static str>,
+    pub reason: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -152,6 +152,11 @@ pub struct Build {
     pub cache_from: Vec<String>,
     /// The `target` of each is its ID in the Dockerfile.
     pub secrets: Vec<MountedFile>,
+    pub no_cache: bool,
+    /// Whether base images are pulled also if they are present.
+    pub pull: bool,
+    /// Keys that would give another image, and that Headroom does not apply. So it must not build this one.
+    pub unsupported: Vec<&'static str>,
 }
 
 impl Build {

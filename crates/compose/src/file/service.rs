@@ -78,8 +78,8 @@ pub(super) fn read(
         build: build(fields, context, unread)?,
         process,
         pull,
-        entrypoint: command(fields, "entrypoint", unread)?,
-        command: command(fields, "command", unread)?,
+        entrypoint: command(fields, "entrypoint")?,
+        command: command(fields, "command")?,
         environment: environment::read(fields, context.reader, context.variables, unread)?,
         ports: ports::read(fields, unread)?,
         mounts: mounts::read(fields, unread)?,
@@ -186,7 +186,7 @@ fn network_mode(fields: &mut Fields, unread: &mut Unread) -> Result<Option<Strin
     }
     if let ("host" | "none", Some(ports)) = (mode.as_str(), fields.peek("ports")) {
         let reason = "this `network_mode` publishes none, in Docker Compose neither";
-        unread.add_because("ports", &ports.place, Some(reason));
+        unread.add_because("ports", &ports.place, reason);
     }
     Ok(Some(mode))
 }
@@ -202,6 +202,17 @@ fn build(
     let context = fields.text("context")?.unwrap_or_else(|| ".".to_owned());
     let is_remote =
         context.contains("://") || ["git@", "github.com/"].iter().any(|it| context.starts_with(it));
+    let mut unsupported = Vec::new();
+    for key in ["additional_contexts", "dockerfile_inline", "no_cache_filter", "platforms"] {
+        unsupported.extend(fields.peek(key).map(|_| key));
+        fields.ignore(
+            key,
+            "Headroom will not build this image; run `docker compose build`",
+            unread,
+        );
+    }
+    let secrets = shared.contents.of_build(&mut fields, shared.variables, unread)?;
+    unsupported.extend(secrets.is_none().then_some("secrets"));
     let build = Build {
         context: if is_remote { context.into() } else { place.resolve(&context) },
         is_remote,
@@ -209,7 +220,10 @@ fn build(
         target: fields.word("target")?,
         args: fields.pairs("args", |name| shared.variables.get(name).cloned())?,
         cache_from: fields.texts("cache_from")?,
-        secrets: shared.contents.of_build(&mut fields, shared.variables, unread)?,
+        secrets: secrets.unwrap_or_default(),
+        no_cache: fields.flag("no_cache")?,
+        pull: fields.flag("pull")?,
+        unsupported,
     };
     fields.close(unread);
     Ok(Some(build))

@@ -2,11 +2,13 @@
 
 use super::{
     error::Error,
-    fields::{Fields, Unread},
+    fields::{Fields, Unread, check_keys},
     node::{Node, Value, normal},
     resources::Volume,
 };
 use std::{collections::BTreeMap, path::Path};
+
+pub(super) const EXISTS: &str = "an external network or volume is used as it is";
 
 /// `directory` is the caller's.
 pub(super) fn volumes(
@@ -20,7 +22,11 @@ pub(super) fn volumes(
         let mut fields = Fields::new(node, "volumes.")?;
         let (name, external) = name(&mut fields, project, &key)?;
         let mut volume = Volume { name, external, ..Volume::default() };
-        if !external {
+        if external {
+            for key in ["driver", "driver_opts", "labels"] {
+                fields.ignore(key, EXISTS, unread);
+            }
+        } else {
             volume.driver = fields.word("driver")?.filter(|driver| driver != "local");
             volume.driver_opts = fields.labels("driver_opts")?;
             volume.labels = fields.labels("labels")?;
@@ -41,7 +47,9 @@ pub(super) fn name(fields: &mut Fields, project: &str, key: &str) -> Result<(Str
     let (external, old_name) = match fields.peek("external") {
         // `external: {name: NAME}` of older files.
         Some(Node { value: Value::Map(_), .. }) => {
-            let name = fields.entries("external")?.remove("name");
+            let mut external = fields.entries("external")?;
+            check_keys(&external, "external.", &["name"])?;
+            let name = external.remove("name");
             (true, name.map(|name| name.into_text("name")).transpose()?)
         }
         _ => (fields.flag("external")?, None),

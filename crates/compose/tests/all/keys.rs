@@ -105,7 +105,7 @@ fn what_is_not_applied_is_named() {
     for (keys, ignored) in [
         ("image: a, cpu_shares: 2048", "cpu_shares"),
         ("image: a, network_mode: host, ports: ['80:80']", "ports"),
-        ("image: a, volumes: ['/a:/a:odd']", "volumes: odd"),
+        ("build: {dockerfile_inline: FROM a}", "build.dockerfile_inline"),
         ("image: a, deploy: {update_config: {monitor: 5s}}", "deploy.update_config.monitor"),
         ("build: {secrets: [undefined]}", "build.secrets"),
         ("image: a, secrets: [{source: key, mode: 0400}]", "secrets.mode"),
@@ -126,6 +126,11 @@ fn what_would_risk_data_or_safety_is_refused() {
         ("x-headroom: {command: a}, cap_drop: [ALL]", "`cap_drop` is refused"),
         ("x-headroom: {command: a}, networks: [closed]", "`networks.internal` is refused"),
         ("image: a, volumes_from: [db]", "`volumes_from` is refused"),
+        ("image: a, volumes: ['/a:/a:readonly']", "`volumes: readonly` is refused"),
+        ("image: a, command: pg_dump shop > /backup/shop", "`command` is refused"),
+        ("image: a, pre_start: [{command: migrate}]", "`pre_start` is refused"),
+        ("image: a, networks: {closed: {gw_priority: 1}}", "`networks.gw_priority` is refused"),
+        ("x-headroom: {command: a}, stop_signal: INT", "`stop_signal` is refused"),
         ("image: a, pre_stop: [{command: flush}]", "`pre_stop` is refused"),
         ("image: a, secrets: [swarm]", "`secrets.swarm.external` is refused"),
         ("image: a, secrets: [unset]", "the variable NO has no value"),
@@ -135,6 +140,42 @@ fn what_would_risk_data_or_safety_is_refused() {
         let error = project(&[("compose.yaml", &text)]).expect_err(keys).to_string();
         assert!(error.contains(expected), "{keys}: {error}");
     }
+}
+
+#[test]
+fn a_key_that_the_specification_lacks_is_refused() {
+    for (keys, top_level, expected) in [
+        (
+            "volume: ['data:/d']",
+            "",
+            "2: Compose has no key `volume` at this place; write `volumes`",
+        ),
+        ("Environment: {A: b}", "", "write `environment`"),
+        ("deploy: {replica: 2}", "", "`deploy.replica` at this place; write `replicas`"),
+        (
+            "volumes: [{type: bind, source: /a, target: /a, readonly: true}]",
+            "",
+            "write `read_only`",
+        ),
+        ("build: {arg: {A: b}}", "", "`build.arg` at this place; write `args`"),
+        ("extends: {service: web, fiel: b.yaml}", "", "write `file`"),
+        ("", "environment: {A: b}", "3: Compose has no key `environment` at this place; check its"),
+        ("", "volumes: {data: {extrenal: true}}", "write `external`"),
+        ("", "volumes: {data: {external: {nam: old}}}", "write `name`"),
+        ("", "include: [{path: b.yaml, envfile: b.env}]", "write `env_file`"),
+    ] {
+        let text = format!("services:\n  web: {{image: a, {keys}}}\n{top_level}");
+        let error = project(&[("compose.yaml", &text)]).expect_err(&text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn an_image_is_not_built_without_a_key_that_changes_it() {
+    let unsupported = |keys| service(&format!("    build: {{{keys}}}")).build.unwrap().unsupported;
+    assert_eq!(unsupported("dockerfile_inline: FROM a"), ["dockerfile_inline"]);
+    assert_eq!(unsupported("secrets: [undefined]"), ["secrets"]);
+    assert_eq!(unsupported("no_cache: true, pull: true, ssh: [default]"), [""; 0]);
 }
 
 #[test]
