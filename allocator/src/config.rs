@@ -5,12 +5,14 @@ mod checks;
 pub mod history;
 mod overrides;
 mod role;
+mod slurm;
 mod store;
 mod text;
 mod webhook;
 
 pub use overrides::Overrides;
 pub use role::{RoleConfig, WEIGHT_RANGE, weight_milli};
+pub use slurm::{Partition, SlurmAlias, SlurmAliases};
 pub use store::StoreUrl;
 pub use text::{Advertise, find_address};
 pub use webhook::{WebhookConfig, WebhookFormat};
@@ -139,19 +141,13 @@ pub struct Config {
     /// Rights by the name of a person, a token, or `user:NAME` of this machine. They count until an
     /// operator changes them.
     pub grants: BTreeMap<String, GrantConfig>,
+    /// What the partitions, QOS, reservations and features in batch scripts from other sites stand for.
+    pub slurm_aliases: SlurmAliases,
     /// Receivers of events, by a name of your choice.
     pub webhooks: BTreeMap<String, WebhookConfig>,
     /// How many ended frameworks and tasks to remember.
     pub completed: Completed,
     pub log: Log,
-}
-
-/// The kind of resources that a Slurm job runs on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Partition {
-    Lent,
-    Guaranteed,
 }
 
 /// `[tls]`: PEM files, read again when they change.
@@ -211,6 +207,7 @@ impl Default for Config {
             tls: Tls::default(),
             lending: Lending::default(),
             slurm_partition: None,
+            slurm_aliases: SlurmAliases::default(),
             first_node_only_lends: false,
             credentials: None,
             acls: None,

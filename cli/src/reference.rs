@@ -83,6 +83,7 @@ fn the_settings_are_documented() {
     let source = concat!(
         include_str!("../../allocator/src/config.rs"),
         include_str!("../../allocator/src/config/role.rs"),
+        include_str!("../../allocator/src/config/slurm.rs"),
         include_str!("../../allocator/src/config/webhook.rs"),
         include_str!("../../crates/server/src/log.rs"),
     );
@@ -94,6 +95,8 @@ fn the_settings_are_documented() {
         keys("lending.", source, &allocator.lending),
         keys("roles.NAME.", source, &RoleConfig::default()),
         keys("grants.NAME.", source, &GrantConfig::default()),
+        keys("slurm_aliases.", source, &allocator.slurm_aliases),
+        keys("slurm_aliases.partitions.NAME.", source, &allocator::SlurmAlias::default()),
         keys("webhooks.NAME.", source, &WebhookConfig::default()),
         keys("completed.", source, &allocator.completed),
         keys("log.", source, &allocator.log),

@@ -48,6 +48,7 @@ pub(crate) struct JobService {
     pub(crate) images: Images,
     pub(crate) cluster_key: headroom_tls::Key,
     pub(crate) slurm_partition: Option<Partition>,
+    pub(crate) slurm_aliases: v1::SlurmAliases,
     pub(crate) first_node_only_lends: bool,
 }
 

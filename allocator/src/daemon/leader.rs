@@ -171,6 +171,7 @@ pub(crate) async fn lead(
         directory: directory.clone(),
         cluster_key: cluster_key.clone(),
         slurm_partition: config.slurm_partition,
+        slurm_aliases: (&config.slurm_aliases).into(),
         first_node_only_lends: config.first_node_only_lends,
     };
     let (mut jobs, log) = (JoinSet::new(), EventLog::open(&config.state_dir));

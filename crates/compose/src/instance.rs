@@ -15,6 +15,7 @@ pub fn of(project: &Project, service: &Service, number: u32) -> ServiceInstance 
     };
     ServiceInstance {
         used_volumes: None,
+        saved_files_key: String::new(),
         project: project.name.clone(),
         service: service.name.clone(),
         number,

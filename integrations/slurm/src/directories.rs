@@ -1,10 +1,13 @@
 //! The directories that a job needs on its node: its working directory, its submitter's home, and those of its files.
 
-use crate::spec::{Bytes, JobSpec};
+use crate::{
+    spec::{Bytes, JobSpec},
+    syntax::options::Options,
+};
 use headroom_client::directories::{self, Marker};
-use headroom_server::isolation_hint::names_this_machine;
+use headroom_server::isolation_hint::{follow_links, names_this_machine};
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -13,37 +16,56 @@ use std::{
 pub(crate) struct Needs {
     pub(crate) directory: String,
     pub(crate) home: Option<String>,
-    /// Its working directory, its Python environment or one of its files is in the home.
-    pub(crate) depends_on_home: bool,
+    pub(crate) in_home: Option<InHome>,
     /// The directories of output files that are in neither.
     pub(crate) output_dirs: Vec<String>,
     /// This machine's name, if the script has its address, as the workers of Dask and Parsl do.
     pub(crate) calls_back_to: Option<String>,
 }
 
+/// What a job has in the home. The first two are outside of its working directory.
+#[derive(Debug)]
+pub(crate) enum InHome {
+    /// The directory of an output file.
+    Output(String),
+    /// The active environment of Python or Conda.
+    Environment(String),
+    WorkingDirectory,
+}
+
 impl Needs {
-    pub(crate) fn of(spec: &JobSpec) -> Self {
+    pub(crate) fn of(spec: &JobSpec, options: &Options) -> Self {
         let home = directories::home();
         let real_home = home.as_ref().and_then(|home| fs::canonicalize(home).ok());
         let is_in_home =
             |path: &Path| real_home.as_ref().is_some_and(|home| path.starts_with(home));
-        let dir_of = |pattern: &String| {
+        let dir_of = |pattern: &str| {
             let file = Path::new(&spec.directory).join(pattern.replace("%u", &spec.summary.login));
-            file.ancestors().skip(1).find_map(|dir| dir.canonicalize().ok())
+            let file = follow_links(&file);
+            let dir = file.ancestors().skip(1).find(|dir| dir.is_dir())?;
+            let is_device = dir.starts_with("/dev") && !dir.starts_with("/dev/shm");
+            let is_stream = pattern.starts_with("/dev/std") || pattern.starts_with("/dev/fd/");
+            (!is_device && !is_stream).then(|| dir.to_owned())
         };
-        let files = [&spec.stdout, &spec.stderr]
-            .into_iter()
-            .filter(|it| !it.is_empty() && !it.starts_with("/dev/"));
-        let mut dirs: Vec<_> = files.filter_map(dir_of).collect();
+        let is_elsewhere = |dir: &PathBuf| !dir.starts_with(&spec.directory);
+        let files = ["output", "error"].into_iter().filter_map(|name| options.get(name));
+        let files = files.filter(|pattern| !pattern.is_empty());
+        let mut dirs: Vec<_> = files.filter_map(dir_of).filter(is_elsewhere).collect();
         dirs.dedup();
-        let environments = ["VIRTUAL_ENV", "CONDA_PREFIX"]
+        let environment = ["VIRTUAL_ENV", "CONDA_PREFIX"]
             .into_iter()
-            .filter_map(|name| fs::canonicalize(env::var_os(name)?).ok());
-        let depends_on_home = environments
-            .chain(dirs.clone())
-            .chain([spec.directory.clone().into()])
-            .any(|it| is_in_home(&it));
-        dirs.retain(|dir| !is_in_home(dir) && !dir.starts_with(&spec.directory));
+            // An image brings its own.
+            .filter(|_| spec.image.is_empty())
+            .filter_map(|name| fs::canonicalize(spec.environment.get(&Bytes::of(name))?.get()).ok())
+            .find(|dir| is_in_home(dir) && is_elsewhere(dir));
+        let in_home = match (dirs.iter().find(|dir| is_in_home(dir)), environment) {
+            (Some(dir), _) => Some(InHome::Output(dir.display().to_string())),
+            (None, Some(dir)) => Some(InHome::Environment(dir.display().to_string())),
+            (None, None) => {
+                is_in_home(Path::new(&spec.directory)).then_some(InHome::WorkingDirectory)
+            }
+        };
+        dirs.retain(|dir| !is_in_home(dir));
         let calls_back = spec
             .script
             .iter()
@@ -54,7 +76,7 @@ impl Needs {
         Self {
             directory: spec.directory.clone(),
             home,
-            depends_on_home,
+            in_home,
             output_dirs: dirs.into_iter().filter_map(text).collect(),
             calls_back_to: nix::unistd::gethostname()
                 .ok()

@@ -413,14 +413,14 @@ pub(crate) struct Filter<'a> {
 
 impl Filter<'_> {
     pub(crate) fn jobs(&self, records: Vec<JobRecord>) -> Vec<Job> {
-        // A partition of another cluster stands for the default one, which may have changed since.
-        let is_any_partition = self.partitions.is_empty()
-            || self.partitions.iter().any(|it| !["lent", "guaranteed"].contains(it));
         let is_wanted = |Job { record, summary, .. }: &Job| {
             let is_user = |user: &String| [&record.owner, &summary.login].contains(&user);
+            let is_partition = |name: &&str| {
+                *name == summary.partition() || summary.partition_alias.as_deref() == Some(*name)
+            };
             (self.users.is_empty() || self.users.iter().any(is_user))
                 && (self.names.is_empty() || self.names.contains(&summary.name.as_str()))
-                && (is_any_partition || self.partitions.contains(&summary.partition()))
+                && (self.partitions.is_empty() || self.partitions.iter().any(is_partition))
         };
         records.into_iter().filter_map(Job::of).filter(is_wanted).collect()
     }

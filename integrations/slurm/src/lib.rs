@@ -34,6 +34,7 @@ mod queue;
 #[cfg(test)]
 mod recorded_layouts;
 mod request;
+mod selection;
 mod session;
 mod session_link;
 mod spec;

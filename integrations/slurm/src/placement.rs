@@ -1,13 +1,14 @@
 //! Chooses a job's partition, its layout, and the nodes on which it may run.
 
 use crate::{
-    directories::Needs,
+    directories::{InHome, Needs},
     error::Error,
     layout::{
         job::{self, JobLayout},
         shape::Size,
     },
     request::Request,
+    selection::Selection,
     spec::partition,
 };
 use headroom_client::directories::{self, grant_lines, with_proofs};
@@ -35,52 +36,24 @@ pub(crate) struct Placement {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The names and values of a node's attributes are its features.
-fn has_feature(node: &JobNode, feature: &str) -> bool {
-    node.attributes.iter().any(|(name, value)| name == feature || value == feature)
-}
-
-fn features(constraint: &str) -> impl Iterator<Item = &str> {
-    constraint.split(|it| "&,|[]()*".contains(it)).filter(|it| !it.is_empty())
-}
-
 fn named_count(request: &Request, nodes: &[JobNode]) -> u32 {
     nodes.iter().filter(|node| request.nodes.contains(&node.hostname)).count() as u32
-}
-
-/// Keeps the nodes that `--exclude` and `--constraint` allow. Names that this cluster does not know come
-/// from a script for another one.
-fn select<'a>(request: &mut Request, nodes: &'a [JobNode]) -> Result<Vec<&'a JobNode>, Error> {
-    let mut selected: Vec<_> =
-        nodes.iter().filter(|node| !request.excluded.contains(&node.hostname)).collect();
-    if !request.nodes.is_empty() && named_count(request, nodes) == 0 {
-        request.ignore("nodelist", &request.nodes.join(","));
-    }
-    let constraint = request.constraint.clone();
-    let is_known = |feature: &str| nodes.iter().any(|node| has_feature(node, feature));
-    if constraint.contains(['[', '(', '*']) && features(&constraint).any(is_known) {
-        return Err(crate::request::refused("constraint with brackets or counts"));
-    }
-    for alternatives in constraint.split(['&', ',']).filter(|it| !it.is_empty()) {
-        match alternatives.split('|').any(is_known) {
-            true => selected.retain(|node| alternatives.split('|').any(|it| has_feature(node, it))),
-            false => request.ignore("constraint", alternatives),
-        }
-    }
-    Ok(selected)
 }
 
 /// `Unreachable`: a node that may do has not answered, and the caller should ask again. `waited`: since the first
 /// answer of the allocator.
 pub(crate) fn choose(
-    request: &mut Request,
+    request: &Request,
     cluster: &ListJobNodesResponse,
     (needs, asked): (&Needs, &[ClientDirectory]),
     waited: Duration,
 ) -> Result<Placement, Error> {
-    let placement = choose_among_known(request, cluster, needs).and_then(|placement| {
-        let allowed = select(request, &cluster.nodes)?;
-        let later_nodes = later_nodes(request, &allowed, (needs, asked), &placement, cluster);
+    if cluster.nodes.is_empty() {
+        return Err(Error::Unreachable("the cluster has no nodes".into()));
+    }
+    let placement = Selection::of(request, cluster).and_then(|selection| {
+        let placement = choose_among_known(request, &selection, cluster, needs)?;
+        let later_nodes = later_nodes(request, &selection, (needs, asked), &placement, cluster);
         Ok(Placement { later_nodes, ..placement })
     });
     // An allocator that has restarted knows only the name of a node until that is back.
@@ -96,17 +69,15 @@ pub(crate) fn choose(
 /// The nodes that may be added after the submission. `None`: there are none, or the allocator cannot add them.
 fn later_nodes(
     request: &Request,
-    allowed: &[&JobNode],
+    selection: &Selection<'_>,
     (needs, asked): (&Needs, &[ClientDirectory]),
     placement: &Placement,
     cluster: &ListJobNodesResponse,
 ) -> Option<LaterNodes> {
     let directories = with_proofs(asked, &cluster.nodes)?;
     let is_selected = |node: &JobNode| request.nodes.contains(&node.hostname);
-    let constraint = &request.constraint;
-    let is_wanted = |node: &JobNode| features(constraint).any(|feature| has_feature(node, feature));
-    // The features of a node that is yet to join are not known.
-    let only = match cluster.nodes.iter().any(is_wanted) {
+    let allowed = &selection.nodes;
+    let only = match selection.needs_features {
         _ if placement.layout.is_pinned => placement.hostnames.clone(),
         _ if cluster.nodes.iter().any(is_selected) => allowed
             .iter()
@@ -122,18 +93,16 @@ fn later_nodes(
     let unfit = allowed.iter().filter(has_it).map(|node| &node.hostname);
     let unfit = unfit.filter(|hostname| !chosen.contains(hostname)).take(MAX_DIRECTORY_NODES);
     let except = request.excluded.iter().chain(callback).chain(unfit).cloned().collect();
-    Some(LaterNodes { directories, needs_home: needs.depends_on_home, only, except })
+    Some(LaterNodes { directories, needs_home: needs.in_home.is_some(), only, except })
 }
 
 fn choose_among_known(
-    request: &mut Request,
+    request: &Request,
+    selection: &Selection<'_>,
     cluster: &ListJobNodesResponse,
     needs: &Needs,
 ) -> Result<Placement, Error> {
     let unavailable = |why: String| Error::Failed(format!("{why}\n{UNAVAILABLE}"));
-    if cluster.nodes.is_empty() {
-        return Err(Error::Unreachable("the cluster has no nodes".into()));
-    }
     let least = request.shape.least_size();
     let named = named_count(request, &cluster.nodes);
     let count = request.least_nodes(named)?;
@@ -141,10 +110,10 @@ fn choose_among_known(
         |size: &Option<Resources>| size.as_ref().is_some_and(|it| it.gpus >= least.gpus.into());
     let are_gpus_only_lent =
         cluster.nodes.iter().all(|node| node.lends_only || !is_enough(&node.total));
-    let is_lent = request
+    let is_lent = selection
         .is_lent
         .unwrap_or(cluster.is_lent_default && (least.gpus == 0 || are_gpus_only_lent));
-    let mut nodes = select(request, &cluster.nodes)?;
+    let mut nodes = selection.nodes.clone();
     nodes.retain(|node| is_lent || !node.lends_only);
     let has_named = |nodes: &[&JobNode]| {
         nodes.iter().filter(|node| request.nodes.contains(&node.hostname)).count() as u32
@@ -219,6 +188,7 @@ fn with_directory(
     let mut usable = Vec::new();
     let mut problems = Vec::new();
     let mut silent = None;
+    let mut has_directory = false;
     for node @ JobNode { hostname, directory, .. } in nodes {
         let Some(access) = directory else {
             silent = Some(hostname);
@@ -227,12 +197,19 @@ fn with_directory(
         let problem = directories::problem(access, is_lent);
         if !problem.is_empty() {
             problems.push(format!("\n{hostname}: {problem}"));
-        } else {
-            usable.push(*node);
+            continue;
+        }
+        has_directory = true;
+        let obstacles = if is_lent { obstacles(node, needs) } else { Vec::new() };
+        match obstacles.iter().find(|it| it.effect == Effect::Excludes) {
+            Some(obstacle) => problems.push(format!("\n{}", obstacle.sentence(hostname))),
+            None => usable.push(*node),
         }
     }
     // The nodes whose isolation would make the job fail are left out, unless it does not fit without them.
-    let is_fit = |node: &&JobNode| !is_lent || obstacles(node, needs).iter().all(|it| !it.is_fatal);
+    let is_fit = |node: &&JobNode| {
+        !is_lent || obstacles(node, needs).iter().all(|it| it.effect == Effect::Warns)
+    };
     for nodes in [usable.iter().copied().filter(is_fit).collect(), usable.clone()] {
         let sizes: Vec<_> = nodes.iter().map(|node| for_layout(node, request, is_lent)).collect();
         let has_named = sizes.iter().filter(|it| it.is_named).count() >= count.min(named as usize);
@@ -264,6 +241,12 @@ fn with_directory(
             problems.concat()
         )));
     }
+    if has_directory {
+        return Err(Error::Failed(format!(
+            "no node has all that the job needs{}",
+            problems.concat()
+        )));
+    }
     let directory = &needs.directory;
     Err(Error::Failed(format!(
         "no node can work in {directory}; submit from a directory that the nodes share, or name one with --chdir{}",
@@ -274,12 +257,9 @@ fn with_directory(
 fn on_allowed(nodes: &[&JobNode], layout: JobLayout, is_lent: bool, needs: &Needs) -> Placement {
     let nodes: Vec<_> =
         layout.allowed.iter().take(MAX_DIRECTORY_NODES).map(|at| nodes[*at]).collect();
-    let warnings =
-        nodes.iter().filter(|_| is_lent).map(|node| {
-            Vec::from_iter(obstacles(node, needs).iter().map(|it| {
-                format!("{} isolates lent jobs, and this one {}", node.hostname, it.text)
-            }))
-        });
+    let warnings = nodes.iter().filter(|_| is_lent).map(|node| {
+        Vec::from_iter(obstacles(node, needs).iter().map(|it| it.sentence(&node.hostname)))
+    });
     Placement {
         is_lent,
         layout,
@@ -299,7 +279,23 @@ fn on_allowed(nodes: &[&JobNode], layout: JobLayout, is_lent: bool, needs: &Need
 /// Something that a job would lack because its node isolates it.
 struct Obstacle {
     text: String,
-    is_fatal: bool,
+    effect: Effect,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// Most jobs do without it.
+    Warns,
+    /// The job would probably fail, so it takes this node only if there is no other.
+    Avoids,
+    /// The job could succeed without its output, or with other packages.
+    Excludes,
+}
+
+impl Obstacle {
+    fn sentence(&self, hostname: &str) -> String {
+        format!("{hostname} isolates lent jobs, and this one {}", self.text)
+    }
 }
 
 fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
@@ -312,9 +308,20 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
     if let Some(home) = needs.home.as_ref() {
         let problem = answers.next().map_or("it does not answer".to_owned(), problem);
         if !problem.is_empty() {
-            found.push(Obstacle {
-                text: format!("does not get your home {home} there: {problem}"),
-                is_fatal: needs.depends_on_home,
+            let text = format!("does not get your home {home} there: {problem}");
+            found.push(match &needs.in_home {
+                Some(InHome::Output(dir)) => Obstacle {
+                    text: format!("{text}; move its output from {dir} to its working directory"),
+                    effect: Effect::Excludes,
+                },
+                Some(InHome::Environment(dir)) => Obstacle {
+                    text: format!(
+                        "{text}; move the environment {dir} to its working directory, or deactivate it"
+                    ),
+                    effect: Effect::Excludes,
+                },
+                Some(InHome::WorkingDirectory) => Obstacle { text, effect: Effect::Avoids },
+                None => Obstacle { text, effect: Effect::Warns },
             });
         }
     }
@@ -324,14 +331,14 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
                 text: format!(
                     "cannot write to your {dir} there; keep its output in its working directory"
                 ),
-                is_fatal: true,
+                effect: Effect::Excludes,
             });
         }
     }
     if needs.calls_back_to.as_ref() == Some(&node.hostname) {
         let text =
             "cannot connect to your processes there, except on its allowed_host_ports".to_owned();
-        found.push(Obstacle { text, is_fatal: true });
+        found.push(Obstacle { text, effect: Effect::Avoids });
     }
     found
 }
@@ -380,7 +387,7 @@ mod tests {
             ..ListJobNodesResponse::default()
         };
         let chosen = |line: &str| match choose(
-            &mut request(line).expect("a request"),
+            &request(line).expect("a request"),
             &cluster,
             (&in_d(), &[]),
             Duration::ZERO,
@@ -391,9 +398,9 @@ mod tests {
             Err(error) => error.to_string(),
         };
         for (line, outcome) in [
-            ("-w elsewhere -C ib", "lent shop G:/d\n"),
+            ("-w shop -C rack", "lent shop G:/d\n"),
             ("--gpus 1", "guaranteed own "),
-            ("-p gpu,guaranteed -c4", "guaranteed own "),
+            ("-p guaranteed,lent -c4", "guaranteed own "),
             ("-c4", "no node lends more than 3"),
             ("-C of-own", "own: hidden"),
             ("-x shop", "Unable to contact"),
@@ -411,9 +418,8 @@ mod tests {
         let back = JobNode { connected: true, ..node("back", false, Some(Default::default())) };
         let nodes = vec![back, JobNode { hostname: "away".into(), ..JobNode::default() }];
         let cluster = ListJobNodesResponse { nodes, ..ListJobNodesResponse::default() };
-        let chosen = |line, waited| {
-            choose(&mut request(line).expect(line), &cluster, (&in_d(), &[]), waited)
-        };
+        let chosen =
+            |line, waited| choose(&request(line).expect(line), &cluster, (&in_d(), &[]), waited);
         assert!(matches!(chosen("", Duration::ZERO), Err(Error::Unreachable(_))));
         assert!(chosen("", RETURN_TIME).is_ok_and(|it| it.hostnames == ["back"]));
         assert!(matches!(chosen("-c9", RETURN_TIME), Err(Error::Unreachable(_))));

@@ -63,8 +63,7 @@ fn submit(options: &str, bugs: Bugs) -> Result<(JobSpec, String), String> {
     let nodes = vec![node("node1"), node("node2")];
     let cluster = ListJobNodesResponse { nodes, ..ListJobNodesResponse::default() };
     let mut request = request(options)?;
-    let placement =
-        placement::choose(&mut request, &cluster, (&Needs::default(), &[]), Duration::ZERO);
+    let placement = placement::choose(&request, &cluster, (&Needs::default(), &[]), Duration::ZERO);
     let mut layout = placement.map_err(|error| error.to_string())?.layout;
     if let Some(bug) = bugs.in_job {
         bug(&mut layout);

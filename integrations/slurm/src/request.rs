@@ -24,22 +24,22 @@ pub(crate) const APPLIED: Table = "
     nodes,N= ntasks,n= ntasks-per-node,tasks-per-node= ntasks-per-gpu= cpus-per-task,c= cpus-per-gpu= mincpus=
     exclusive? distribution,m= spread-job use-min-nodes
     overcommit,O mem= mem-per-cpu= mem-per-gpu= gres= gpus,G= gpus-per-node= gpus-per-task=
-    nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
+    qos,q= reservation= nodelist,w= exclude,x= constraint,C= time,t= signal= dependency,d= hold,H nice? propagate? begin,b= clusters,cluster,M=
     container-image= container-mounts= container-name= container-workdir= container-env= container-entrypoint
     container-writable container-mount-home no-container-mount-home no-container-entrypoint no-container-remap-root
     quiet,Q verbose,v help,usage,h version,V";
-/// They concern accounting, mail, a site's plugins, or speed on a node that the job has to itself.
+/// They concern accounting, mail or speed, or they only permit something. For some, that holds only with certain values
+/// (`is_harmless`).
 pub(crate) const IGNORED: Table = "
-    account,A= qos,q= reservation= licenses,L= wckey= mcs-label= priority= prefer= cluster-constraint=
-    mail-type= mail-user= profile= acctg-freq= module= image= oversubscribe,share,s time-min= tmp=
-    hint= threads-per-core= cores-per-socket= sockets-per-node= ntasks-per-core= ntasks-per-socket=
-    extra-node-info,B= core-spec,S= thread-spec= mem-bind,mem_bind= gpu-bind= gres-flags=
-    cpu-freq= gpu-freq= switches= network= contiguous wait-all-nodes= delay-boot= no-kill,k?
-    container-readonly";
-/// They would change the result.
+    account,A= wckey= mail-type= mail-user= profile= acctg-freq= prefer= oversubscribe,share,s time-min= tmp=
+    hint= threads-per-core= ntasks-per-core= mem-bind,mem_bind= gpu-bind= gres-flags=
+    cpu-freq= gpu-freq= wait-all-nodes= delay-boot= no-kill,k? container-readonly";
+/// They would change where, when or how the job runs.
 pub(crate) const REFUSED: Table = "
     deadline= uid= gid= container= bb= bbf= export-file= nodefile,F= gpus-per-socket= reboot
-    container-save= container-remap-root";
+    container-save= container-remap-root licenses,L= mcs-label= priority= cluster-constraint= module= image=
+    cores-per-socket= sockets-per-node= ntasks-per-socket= extra-node-info,B= core-spec,S= thread-spec=
+    switches= network= contiguous";
 
 pub(crate) const CLUSTER_NAME: &str = "headroom";
 pub(crate) const MAX_TEXT_BYTES: usize = 1_024;
@@ -54,8 +54,11 @@ const OF_SHAPE: Table = "
 pub(crate) struct Request {
     pub(crate) name: Option<String>,
     pub(crate) comment: String,
-    /// `None`: the cluster's default.
-    pub(crate) is_lent: Option<bool>,
+    /// Any of them will do. Empty: the cluster's default.
+    pub(crate) partitions: Vec<String>,
+    /// Empty: none, also in the next one.
+    pub(crate) qos: String,
+    pub(crate) reservation: String,
     pub(crate) shape: Shape,
     pub(crate) time_limit_min: u32,
     pub(crate) warning: Option<Warning>,
@@ -63,6 +66,7 @@ pub(crate) struct Request {
     pub(crate) nodes: Vec<String>,
     pub(crate) excluded: Vec<String>,
     pub(crate) constraint: String,
+    pub(crate) gpu_types: Vec<String>,
     /// Empty: none.
     pub(crate) image: String,
     pub(crate) appends: Option<bool>,
@@ -74,9 +78,42 @@ pub(crate) struct Request {
 }
 
 pub(crate) fn refused(name: &str) -> Error {
+    let next = match name.split('=').next() {
+        Some("image") => "use --container-image",
+        Some("priority") => "use --nice",
+        Some("exclusive") => "use --exclusive without a value",
+        _ => "remove it if the job can do without",
+    };
     Error::Usage(format!(
-        "Headroom does not support --{name}, and ignoring it would change the result"
+        "Headroom does not support --{name}, and ignoring it would change the result; {next}"
     ))
+}
+
+fn refused_value(name: &str, value: &str) -> Error {
+    refused(option_text(name, value).trim_start_matches('-'))
+}
+
+/// Whether the job runs as it asks if this option of [`IGNORED`] is left out.
+fn is_harmless(name: &str, value: &str) -> bool {
+    match name {
+        "tmp" => parse_memory_mib(value) == Some(0),
+        "threads-per-core" => value == "1",
+        "no-kill" => value == "off",
+        // The others say which GPUs each task sees.
+        "gpu-bind" => value.split(',').all(|it| ["verbose", "none", "closest"].contains(&it)),
+        _ => true,
+    }
+}
+
+/// Fails if `--clusters` names another cluster than this one. The same job ID would mean another job here.
+pub(crate) fn check_clusters(options: &Options) -> Result<(), Error> {
+    let mut names = options::split_list(options.get("clusters").unwrap_or_default());
+    match names.find(|name| ![CLUSTER_NAME, "all"].contains(name)) {
+        Some(name) => Err(Error::Failed(format!(
+            "No cluster {name:?} is known; remove --clusters, or name {CLUSTER_NAME}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Fails if an option of the table is given.
@@ -147,14 +184,19 @@ impl Request {
             array: array.transpose()?,
             nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
             excluded: hostlist::expand(options.get("exclude").unwrap_or_default())?,
+            partitions: options::split_list(options.get("partition").unwrap_or_default())
+                .map(str::to_owned)
+                .collect(),
+            qos: options.get("qos").unwrap_or_default().to_owned(),
+            reservation: options.get("reservation").unwrap_or_default().to_owned(),
             constraint: options.get("constraint").unwrap_or_default().to_owned(),
             image: image::of(options)?,
             appends: value(options, "open-mode", appends)?.map(|position| position == 1),
             priority: value(options, "nice", nice)?.unwrap_or(0).saturating_neg(),
             ..Self::default()
         };
+        check_clusters(options)?;
         request.read_in_order(options)?;
-        request.read_partition(options);
         request.read_shape(options)?;
         Ok(request)
     }
@@ -174,9 +216,8 @@ impl Request {
                 "spread-job" | "use-min-nodes" => {
                     self.shape.prefers_many_nodes = Some(*name == "spread-job")
                 }
-                // These only say with whom the job shares its nodes.
                 "exclusive" if ["user", "mcs", "topo"].contains(&text.as_str()) => {
-                    self.ignore(name, text)
+                    return Err(refused_value(name, text));
                 }
                 "exclusive" => self.shape.is_exclusive = true,
                 "requeue" | "no-requeue" => self.no_requeue = *name == "no-requeue",
@@ -184,9 +225,7 @@ impl Request {
                 "kill-on-invalid-dep" if !["yes", "no"].contains(&&*text.to_lowercase()) => {
                     return Err(invalid(name, text));
                 }
-                "clusters" if ![CLUSTER_NAME, "all"].contains(&text.as_str()) => {
-                    self.ignore(name, text)
-                }
+                _ if !is_harmless(name, text) => return Err(refused_value(name, text)),
                 _ if options::has(IGNORED, name) => self.ignore(name, text),
                 _ if options::has(REFUSED, name) => return Err(refused(name)),
                 _ => {}
@@ -202,15 +241,6 @@ impl Request {
         }
     }
 
-    fn read_partition(&mut self, options: &Options) {
-        let Some(list) = options.get("partition") else { return };
-        let known = list.split(',').find(|name| ["lent", "guaranteed"].contains(name));
-        self.is_lent = known.map(|name| name == "lent");
-        if known.is_none() {
-            self.ignore("partition", list);
-        }
-    }
-
     fn read_gpus(&mut self, options: &Options, name: &str) -> Result<Option<u32>, Error> {
         let Some(text) = options.get(name) else { return Ok(None) };
         let mut sum = 0_u32;
@@ -223,9 +253,8 @@ impl Request {
                 ("gres", _) => return Err(refused(&format!("gres={}", part.escape_debug()))),
                 _ => gpus(part).ok_or_else(|| invalid(name, text))?,
             };
-            let ignored = format!("the GPU type {}", kind.escape_debug());
-            if !kind.is_empty() && !self.ignored.contains(&ignored) {
-                self.ignored.push(ignored);
+            if !kind.is_empty() && count > 0 {
+                self.gpu_types.push(kind.to_owned());
             }
             sum = sum.saturating_add(count);
         }
@@ -280,10 +309,13 @@ impl Request {
         Ok(())
     }
 
-    /// What follows the first word is about sockets and cores, or leaves nodes out.
+    /// What follows the first word is about sockets and cores, or packs the tasks on fewer nodes.
     fn read_distribution(&mut self, options: &Options) -> Result<Distribution, Error> {
         let Some(text) = options.get("distribution") else { return Ok(Distribution::Block) };
         let (first, rest) = text.split_once([':', ',']).unwrap_or((text, ""));
+        if text.split(',').any(|part| part.eq_ignore_ascii_case("pack")) {
+            return Err(refused_value("distribution", text));
+        }
         if !rest.is_empty() {
             self.ignored.push(format!("{} of --distribution", rest.escape_debug()));
         }
@@ -348,16 +380,21 @@ pub(crate) mod tests {
             ("--begin=18:00", "--begin"),
             ("--gres=fpga:1", "--gres=fpga"),
             ("--uid=5", "--uid"),
+            ("--licenses=matlab:2", "--licenses"),
+            ("--image=docker:ubuntu", "use --container-image"),
+            ("--exclusive=user", "--exclusive=user"),
+            ("--tmp=100G", "--tmp=100G"),
+            ("--gpu-bind=single:1", "--gpu-bind=single:1"),
+            ("--no-kill", "--no-kill"),
+            ("--ntasks-per-socket=2", "--ntasks-per-socket"),
+            ("-m block,Pack", "--distribution=block,Pack"),
+            ("-M other", "No cluster \"other\""),
             ("-c0", "--cpus-per-task"),
             ("--signal=B:NONE", "--signal"),
         ] {
             assert!(request(line).is_err_and(|error| error.contains(cause)), "{line}");
         }
-        let request =
-            request("-A lab -p gpu --exclusive=user -A lab --gres gpu:v100:1").expect("a request");
-        assert_eq!(
-            request.ignored,
-            ["--account=lab", "--exclusive=user", "--partition=gpu", "the GPU type v100"]
-        );
+        let request = request("-A lab --gpu-bind=closest -A lab -M headroom").expect("a request");
+        assert_eq!(request.ignored, ["--account=lab", "--gpu-bind=closest"]);
     }
 }

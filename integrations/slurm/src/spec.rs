@@ -55,6 +55,9 @@ pub(crate) struct Summary {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) comment: String,
     pub(crate) is_lent: bool,
+    /// The name by which it has asked for its partition, if that is an alias.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) partition_alias: Option<String>,
     /// Besides the one that runs the script.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) other_nodes: u32,
@@ -168,6 +171,8 @@ pub(crate) struct JobSpec {
     /// `srun` on another machine sends its standard input.
     pub(crate) awaits_stdin: bool,
     pub(crate) warning: Option<Warning>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) constraint: String,
     /// The defaults of its steps.
     pub(crate) tasks: u32,
     pub(crate) cpus_per_task: u32,

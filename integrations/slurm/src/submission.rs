@@ -76,6 +76,13 @@ pub(crate) fn describe(
         name: request.name.clone().unwrap_or_else(|| name.to_owned()),
         login: login(),
         comment: request.comment.clone(),
+        partition_alias: request
+            .partitions
+            .first()
+            .filter(|name| {
+                ![spec::partition(false), spec::partition(true)].contains(&name.as_str())
+            })
+            .cloned(),
         time_limit_min: request.time_limit_min,
         max_running: request.array.as_ref().and_then(|(_, limit)| *limit).unwrap_or(0),
         no_requeue: request.no_requeue,
@@ -92,6 +99,7 @@ pub(crate) fn describe(
             && (options.has("get-user-env") || !environment::exports_all(export)),
         appends: request.appends.unwrap_or(false),
         warning: request.warning,
+        constraint: request.constraint.clone(),
         image: request.image.clone(),
         image_directory: match options.get("container-workdir") {
             Some(directory) if !request.image.is_empty() => directory.to_owned(),
@@ -179,7 +187,7 @@ pub(crate) async fn submit(
     mut spec: JobSpec,
 ) -> Result<JobRecord, Error> {
     let earlier = dependencies(cluster, options, &spec.summary).await?;
-    let needs = Needs::of(&spec);
+    let needs = Needs::of(&spec, options);
     let (nodes, mut placement) = place(cluster, request, &needs).await?;
     request.warnings.append(&mut placement.warnings);
     request.warnings.extend(job::warnings(&request.shape, &placement.layout));
@@ -270,7 +278,7 @@ pub(crate) async fn submit(
 /// Asks the nodes which of them see the job's directories.
 async fn place(
     cluster: &Cluster,
-    request: &mut Request,
+    request: &Request,
     needs: &Needs,
 ) -> Result<(ListJobNodesResponse, Placement), Error> {
     let mut first_answer = None;

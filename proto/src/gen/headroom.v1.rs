@@ -584,6 +584,10 @@ pub struct ServiceInstance {
     /// Set by the allocator. It does not start while one of them that it would mount is missing.
     #[prost(message, optional, tag = "6")]
     pub used_volumes: ::core::option::Option<UsedVolumes>,
+    /// Set by the allocator if it has a restart policy. If its container exits without being killed, the node saves the files
+    /// outside of volumes, for the next container of this task that has the same key.
+    #[prost(string, tag = "7")]
+    pub saved_files_key: ::prost::alloc::string::String,
 }
 /// Volumes on a node that a service has run with.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13134,6 +13138,45 @@ pub struct ListJobNodesResponse {
     /// Whether it knows JobTask.is_pool and Command.requirements.
     #[prost(bool, tag = "10")]
     pub has_pools: bool,
+    #[prost(message, optional, tag = "11")]
+    pub slurm_aliases: ::core::option::Option<SlurmAliases>,
+    /// The nodes that were declared lost, and so are missing in `nodes`.
+    #[prost(string, repeated, tag = "12")]
+    pub lost_hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What the operator has defined for names in batch scripts that this cluster does not have.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SlurmAliases {
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub partitions: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        SlurmAlias,
+    >,
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub qos: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        SlurmAlias,
+    >,
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub reservations: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        SlurmAlias,
+    >,
+    /// Each value is a constraint, as in SlurmAlias.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub features: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SlurmAlias {
+    /// Which partition it stands for. Unset: it chooses none.
+    #[prost(bool, optional, tag = "1")]
+    pub is_lent: ::core::option::Option<bool>,
+    /// The nodes that it allows, in the form of `sbatch --constraint`. Empty: all.
+    #[prost(string, tag = "2")]
+    pub constraint: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JobNode {

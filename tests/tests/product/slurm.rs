@@ -5,6 +5,7 @@ mod directories;
 mod installation;
 mod jobs;
 mod layouts;
+mod names;
 mod preemption;
 
 use headroom_tests::{
@@ -39,8 +40,15 @@ impl Site {
     }
 
     fn start_with(nodes: &[&str], change: impl Fn(Command) -> Command) -> Option<Self> {
-        let cluster =
-            can_run().then(|| Cluster::without_agent(&Settings::quick(), Workspace::new()))?;
+        Self::start_with_settings(&Settings::quick(), nodes, change)
+    }
+
+    fn start_with_settings(
+        settings: &Settings,
+        nodes: &[&str],
+        change: impl Fn(Command) -> Command,
+    ) -> Option<Self> {
+        let cluster = can_run().then(|| Cluster::without_agent(settings, Workspace::new()))?;
         let mut site = Self { agents: Vec::new(), cluster };
         nodes.iter().for_each(|settings| site.add_node(settings, &change));
         fs::create_dir(site.dir())

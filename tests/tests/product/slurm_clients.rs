@@ -31,6 +31,9 @@ fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
         (&source("clients"), "/mnt/clients"),
     ])
     .expect("these tests need root");
+    // Nextflow submits to this queue, and selects its jobs by it.
+    cluster.allocator_settings = "slurm_aliases.partitions.short = {}".to_owned();
+    cluster.start_allocator();
     cluster.claimed_cpus = node_cpus;
     cluster.join_both("");
     cluster.login.shell("ann").out(
@@ -125,7 +128,7 @@ fn mpi_ranks_find_each_other() {
 
 #[test]
 #[ignore = "cargo xtask test slurm"]
-fn open_mpi_runs_under_mpirun_and_srun_says_that_its_ranks_do_not_meet() {
+fn open_mpi_runs_under_mpirun_and_fails_under_srun() {
     let cluster = cluster_with("HEADROOM_OPEN_MPI", LARGE_NODE_CPUS);
     let ann = cluster.login.shell("ann");
     ann.write_file("sum.py", "from mpi4py import MPI\nprint('sum', MPI.COMM_WORLD.allreduce(1))\n");
@@ -133,13 +136,10 @@ fn open_mpi_runs_under_mpirun_and_srun_says_that_its_ranks_do_not_meet() {
         ann.out(&format!("sbatch -QW -N2 -o out --wrap '{line}' || echo failed; cat out"))
     };
     assert_eq!(run("mpirun python sum.py").matches("sum 2").count(), 2);
-    let warned = run("srun python sum.py");
-    assert!(
-        warned.contains("warning: the tasks use Open MPI") && !warned.contains("failed"),
-        "{warned}"
-    );
-    let failed = run("srun --mpi=pmix python sum.py");
-    assert!(failed.starts_with("failed") && failed.contains("Start them with mpirun"), "{failed}");
+    for line in ["srun python sum.py", "srun --mpi=pmix python sum.py"] {
+        let failed = run(line);
+        assert!(failed.starts_with("failed") && failed.contains("with mpirun"), "{failed}");
+    }
     assert_eq!(
         run("srun --mpi=none python sum.py; srun --mpi=pmix echo plain"),
         "sum 1\nsum 1\nplain\nplain"

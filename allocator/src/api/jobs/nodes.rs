@@ -89,9 +89,11 @@ impl JobService {
         let without_nodes = self.first_node_only_lends;
         let found = self.driver.peek(move |machine, _| {
             let state = machine.state();
-            (nodes(state), only_lends(state, without_nodes), state.max_time(&owner, &limited_role))
+            let lost: Vec<_> = state.lost.values().map(|agent| agent.hostname.clone()).collect();
+            let max_time = state.max_time(&owner, &limited_role);
+            (nodes(state), lost, only_lends(state, without_nodes), max_time)
         });
-        let (mut nodes, only_lends, max_time) = found.await?;
+        let (mut nodes, lost_hostnames, only_lends, max_time) = found.await?;
         if let Some(directory) = directory {
             at_most("other_directories", other_directories.len(), MAX_OTHER_DIRECTORIES)?;
             let directories = [vec![directory], other_directories].concat();
@@ -121,6 +123,8 @@ impl JobService {
             has_gang_layouts: true,
             grows_lent_tasks: true,
             has_pools: true,
+            slurm_aliases: Some(self.slurm_aliases.clone()),
+            lost_hostnames,
             only_lends,
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })

@@ -1,8 +1,10 @@
 //! Options that several commands have.
 
 use crate::{
-    cluster::{login, user_name},
-    error::{Error, print},
+    cluster::{Cluster, login, user_name},
+    error::{Error, invalid, print},
+    request::check_clusters,
+    selection,
     syntax::options::{self, Operands, Options, Table},
 };
 use nix::unistd::Uid;
@@ -24,6 +26,7 @@ pub(super) fn parse(
         return Err(Error::Exit(0));
     }
     if !options.has("help") {
+        check_clusters(&options)?;
         return Ok(options);
     }
     let mut text = format!(
@@ -50,6 +53,29 @@ pub(super) fn users(options: &Options) -> Vec<String> {
     let name =
         |text: &str| text.parse().map_or(text.to_owned(), |uid| user_name(Uid::from_raw(uid)));
     options.list("user").into_iter().map(name).chain(options.has("me").then(login)).collect()
+}
+
+/// Fails if `--partition` has a name that no job can have asked for.
+pub(super) async fn check_partitions(options: &Options, cluster: &Cluster) -> Result<(), Error> {
+    let names = options.list("partition");
+    if names.is_empty() {
+        return Ok(());
+    }
+    let known = selection::partitions(&cluster.nodes().await?);
+    match names.into_iter().find(|name| !known.contains_key(*name)) {
+        Some(name) => Err(invalid("partition", name)),
+        None => Ok(()),
+    }
+}
+
+/// Fails for a filter by something that jobs do not record. Without it, a script would act on all jobs.
+pub(super) fn refuse_filters(options: &Options, names: &[&str]) -> Result<(), Error> {
+    match names.iter().find(|name| options.has(name)) {
+        Some(name) => Err(Error::Usage(format!(
+            "Headroom cannot select jobs by --{name}, which it does not record; use --user or --name"
+        ))),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn no_operands(options: &Options) -> Result<(), Error> {

@@ -311,6 +311,7 @@ fn heading(options: &Options, columns: &[Field]) -> String {
 }
 
 async fn rows(options: &Options, cluster: &Cluster, columns: &[Field]) -> Result<Vec<Row>, Error> {
+    common::refuse_filters(options, &["accounts"])?;
     let needs_specs = columns.iter().any(|column| column.0 == "WorkDir");
     let is_usage = |column: &Field| USAGE_PREFIXES.iter().any(|it| column.0.starts_with(it));
     let ids = options.list("jobs").into_iter().filter_map(|id| id.split('.').next());

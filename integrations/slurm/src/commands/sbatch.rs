@@ -112,7 +112,7 @@ fn with_directives(typed: Options, text: &[u8]) -> Result<(Options, Vec<String>)
     if options.has("wrap") || options.has("ignore-pbs") {
         return Ok((options, Vec::new()));
     }
-    let mut foreign = ForeignDirectives::of(text);
+    let mut foreign = ForeignDirectives::of(text)?;
     foreign.options.retain(|(name, _)| !options.has(name));
     options.given.splice(..0, foreign.options);
     Ok((options, foreign.ignored))

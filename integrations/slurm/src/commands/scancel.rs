@@ -50,10 +50,7 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
         nodes: hostlist::expand(options.get("nodelist").unwrap_or_default())?,
         needs_usage: false,
     };
-    if let Some(name) = filter.partitions.iter().find(|name| !["lent", "guaranteed"].contains(name))
-    {
-        return Err(invalid("partition", name));
-    }
+    common::check_partitions(&options, cluster).await?;
     let is_by_task = !filter.states.is_empty() || !filter.nodes.is_empty();
     if !is_by_task
         && filter.ids.is_empty()

@@ -4,6 +4,7 @@ use super::common;
 use crate::{
     cluster::Cluster,
     error::{Error, print},
+    selection,
     spec::partition,
     syntax::{
         columns::{Field, Format},
@@ -160,9 +161,11 @@ pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8,
     let format =
         format(&options, answer.nodes.iter().map(|node| node.hostname.len()).fold(8, usize::max))?;
     let mut groups: Vec<(Vec<String>, Group)> = Vec::new();
-    for is_lent in [false, true]
-        .into_iter()
-        .filter(|it| partitions.is_empty() || partitions.contains(&partition(*it)))
+    let known = selection::partitions(&answer);
+    let wanted = partitions.iter().filter_map(|name| known.get(*name));
+    let wanted: Vec<_> = wanted.map(|it| it.is_lent.unwrap_or(answer.is_lent_default)).collect();
+    for is_lent in
+        [false, true].into_iter().filter(|it| partitions.is_empty() || wanted.contains(it))
     {
         let all = Group::partition(&answer, is_lent);
         let mut shown: Vec<_> = all

@@ -104,6 +104,8 @@ static FIELDS: [Field<Row>; 31] = [
 pub(crate) async fn run(arguments: &[OsString], cluster: &Cluster) -> Result<u8, Error> {
     let options = common::parse(USAGE, &[OPTIONS], arguments, Operands::Anywhere)?;
     common::no_operands(&options)?;
+    common::refuse_filters(&options, &["account", "qos"])?;
+    common::check_partitions(&options, cluster).await?;
     let mut filter = Filter {
         ids: cluster.resolve(JobId::parse_all(options.list("jobs"))?).await?,
         users: common::users(&options),

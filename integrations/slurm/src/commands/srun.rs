@@ -253,11 +253,12 @@ async fn follow(
             };
             let input = async {
                 if sends_stdin && attempt.finished_ms.is_none() {
-                    send_stdin(cluster, job).await;
+                    send_stdin(cluster, job).await?;
                 }
                 std::future::pending().await
             };
-            let (out, err) = tokio::select! { done = outputs => done?, never = input => never };
+            let (out, err) =
+                tokio::select! { done = outputs => done?, failed = input => return failed };
             (copied, is_whole, is_quiet) = (Some(attempt.start_id), is_whole && out && err, true);
         } else if !is_quiet && began.elapsed() > QUIET_WAIT {
             note(&format!("srun: {}", queued_note(job)));
@@ -325,12 +326,18 @@ async fn copy(
     }
 }
 
-async fn send_stdin(cluster: &Cluster, job: &JobRecord) {
+/// Fails if the job goes on without the rest of its input.
+async fn send_stdin(cluster: &Cluster, job: &JobRecord) -> Result<(), Error> {
     let task = task_id(job, None, 0);
     let session = Session::new(cluster, &job.framework_id, &task, "srun");
-    if let Err(error) = session.run_to_end(node::command(node::STDIN, []), false).await {
-        // Usually the job has just finished, and this command leaves before the pause is over.
-        sleep(QUIET_WAIT).await;
-        note(&format!("srun: error: cannot send the standard input: {error}"));
+    let Err(error) = session.run_to_end(node::command(node::STDIN, []), false).await else {
+        return Ok(());
+    };
+    // Usually the job has just finished.
+    sleep(QUIET_WAIT).await;
+    let found = cluster.get(selector(job, None), false).await?;
+    if found.job.is_none_or(|job| job.state().is_final()) {
+        return Ok(());
     }
+    Err(Error::Failed(format!("cannot send the standard input: {error}")))
 }

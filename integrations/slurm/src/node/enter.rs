@@ -45,7 +45,11 @@ impl Caller {
         Ok(serde_json::from_slice(&content)?)
     }
 
-    fn replace(self, inherited: &mut BTreeMap<Bytes, Bytes>, job: &mut JobSpec) {
+    fn replace(
+        self,
+        inherited: &mut BTreeMap<Bytes, Bytes>,
+        job: &mut JobSpec,
+    ) -> Result<(), Error> {
         inherited.retain(|name, _| {
             let name = name.get();
             let counts_tasks = name == "SLURM_NTASKS" || name == "SLURM_NPROCS";
@@ -56,12 +60,21 @@ impl Caller {
         job.umask = self.umask.or(job.umask);
         match self.directory.get().into_string() {
             Ok(directory) if Path::new(&directory).is_dir() => job.directory = directory,
+            // Its relative paths would lead to other files.
+            _ if self.is_step => {
+                return Err(Error::Failed(format!(
+                    "the job cannot see {}; call srun in a directory that it sees, such as {}",
+                    self.directory.get().display(),
+                    job.directory
+                )));
+            }
             _ => note(&format!(
                 "srun: the job cannot see {}, so the command runs in {}",
                 self.directory.get().display(),
                 job.directory
             )),
         }
+        Ok(())
     }
 }
 
@@ -83,7 +96,7 @@ pub(crate) async fn run(arguments: &[OsString]) -> Result<u8, Error> {
     if let Some(file) = caller {
         let caller = Caller::take(&dir.0.join(file));
         let caller = caller.map_err(Error::io("cannot read the variables of srun"))?;
-        caller.replace(&mut inherited, &mut allocation.spec);
+        caller.replace(&mut inherited, &mut allocation.spec)?;
     }
     let mut command = Command::new(program);
     command.args(arguments);

@@ -363,12 +363,10 @@ impl Step<'_> {
                 () = sleep(limit.tick()) => {}
             }
             tasks.reap_orphans();
-            if let Some(singletons) = tasks.singletons.take_if(|it| it.has_found_one()) {
-                note(&singletons.message());
-                if singletons.is_fatal {
-                    highest = highest.max(1);
-                    must_abort = true;
-                }
+            if tasks.singletons.take_if(|it| it.has_found_one()).is_some() {
+                note(open_mpi::MESSAGE);
+                highest = highest.max(1);
+                must_abort = true;
             }
             let before = std::mem::replace(&mut last, Instant::now());
             is_aborted |= must_abort;

@@ -17,6 +17,9 @@ pub(crate) fn check(script: &[u8]) -> Result<(), Error> {
         _ if script.windows(2).any(|pair| pair == b"\r\n") => {
             "Batch script contains DOS line breaks (\\r\\n); convert it with dos2unix"
         }
+        _ if header(script).any(|line| line.contains(&b'\r')) => {
+            "Batch script contains line breaks of old Macs (\\r); convert it with mac2unix"
+        }
         _ => return Ok(()),
     };
     Err(Error::Failed(problem.into()))
@@ -111,6 +114,7 @@ mod tests {
             (&b"\xef\xbb\xbf#!/bin/sh\n"[..], "byte order mark"),
             (b"\xff\xfe#\0!\0", "byte order mark"),
             (b"#!/bin/sh\r\n", "DOS"),
+            (b"#!/bin/sh\r#SBATCH -c2\rls\r", "mac2unix"),
             (b"ls\n", "#!/bin/sh"),
             (b"\n", "empty"),
         ] {

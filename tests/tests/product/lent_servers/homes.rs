@@ -39,7 +39,16 @@ fn a_job_has_its_own_home_and_nothing_that_is_hidden() {
         let why = ann.out("headroom why $(sacct -XnP -o jobid | tail -1)");
         assert!(why.contains(&cause), "{why}");
     }
-    ann.fails("cd project; sbatch -W -o /srv/%u.out --wrap true", "warning: node1 isolates");
+    for (line, dir) in [
+        ("sbatch -o /srv/%u.out --wrap true", "/srv"),
+        ("sbatch -e /tmp/errors --wrap true", "/tmp"),
+        ("sbatch -o /dev/shm/out --wrap true", "/dev/shm"),
+        ("ln -s /tmp/out link; sbatch -o link --wrap true", "/tmp"),
+        ("srun -o /tmp/out true", "/tmp"),
+    ] {
+        ann.fails(&format!("cd project; {line}"), &format!("cannot write to your {dir} there"));
+    }
+    assert_eq!(ann.out("squeue -h"), "");
     let worker = format!(
         "cd project; sbatch -H --wrap 'worker tcp://{}:8786' 2>&1",
         cluster.nodes[0].address
@@ -58,6 +67,12 @@ fn a_home_that_is_not_shared_stays_hidden() {
         "{output}"
     );
     assert_eq!(cluster.nodes[0].shell("root").out("ls /home/ann"), "file");
+    for (line, next) in [
+        ("sbatch -o ~/out --wrap true", "move its output from /home/ann"),
+        ("mkdir ~/venv; VIRTUAL_ENV=~/venv sbatch --wrap true", "the environment /home/ann/venv"),
+    ] {
+        cluster.login.shell("ann").fails(&format!("cd /mnt/work; {line}"), next);
+    }
 
     cluster.join(1, "share_homes = false");
     let output = cluster.login.shell("ann").out(&job("ls /home/ann/.profile"));

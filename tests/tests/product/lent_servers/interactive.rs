@@ -137,6 +137,7 @@ fn a_step_from_outside_has_its_caller_s_directory_variables_and_lifetime() {
     assert_eq!(step(""), "/home/ann/other caller node1 2\n/home/ann/other caller node2 2");
     assert_eq!(step("-N1 -w node2 --export=NONE"), "/home/ann/other node2 2");
     ann.fails("srun --jobid 1 -w absent true", "--nodelist has absent");
+    ann.fails("cd $(mktemp -d); srun --jobid 1 true", "the job cannot see /tmp/");
     let first = ann.out("srun --jobid 1 sh -c 'test $SLURM_NODEID != 0 || hostname'");
     assert_eq!(ann.out(&format!("headroom exec 1 {show}")), format!("/home/ann job {first} 2"));
 

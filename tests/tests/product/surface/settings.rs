@@ -9,7 +9,17 @@ const UNKNOWN: &str = "qqqqqqqq";
 const TABLES: [(&str, &[&str]); 2] = [
     (
         "headroom-allocator",
-        &["", "lending", "roles.NAME", "roles.NAME.limit", "webhooks.NAME", "completed", "log"],
+        &[
+            "",
+            "lending",
+            "roles.NAME",
+            "roles.NAME.limit",
+            "slurm_aliases",
+            "slurm_aliases.partitions.NAME",
+            "webhooks.NAME",
+            "completed",
+            "log",
+        ],
     ),
     ("headroom-agent", &[""]),
 ];

@@ -77,6 +77,11 @@ impl Layout {
         if options.get("jobid").is_some_and(|named| named != id.to_string()) {
             return Err(refused(&"--jobid names another job"));
         }
+        if !request.constraint.is_empty() && request.constraint != job.spec.constraint {
+            return Err(refused(
+                &"--constraint differs from the job's; choose nodes with --nodelist",
+            ));
+        }
         let tasks = env::var("SLURM_NTASKS").ok().and_then(|count| count.parse().ok());
         let of_job =
             job.spec.for_steps(job.nodes.clone(), job.position, tasks.filter(|count| *count > 0));

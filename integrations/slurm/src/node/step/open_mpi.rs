@@ -10,11 +10,11 @@ use std::{env, fs, path::PathBuf, process};
 const SELECTION_VARIABLE: &str = "OMPI_MCA_mpi_show_mca_params";
 const FILE_VARIABLE: &str = "OMPI_MCA_mpi_show_mca_params_file";
 const ALONE: &str = "(out of a total of 1)";
+pub(super) const MESSAGE: &str = "srun: error: the tasks use Open MPI and have not met, because Headroom serves no PMIx: \
+    each is rank 0 of 1. Start them with mpirun, or add --mpi=none if they are meant to run alone";
 
 pub(super) struct Singletons {
     file: PathBuf,
-    /// The script has asked for PMIx, so it means its tasks to meet.
-    pub(super) is_fatal: bool,
 }
 
 impl Singletons {
@@ -22,9 +22,8 @@ impl Singletons {
     pub(super) fn watch(dir: &JobDir, options: &Options, tasks: u32) -> Option<Self> {
         let kind = options.get("mpi").unwrap_or_default();
         let file = dir.0.join(format!("open-mpi-{}", process::id()));
-        let is_fatal = kind.starts_with("pmix");
         let is_wanted = tasks > 1 && kind != "none" && env::var_os(SELECTION_VARIABLE).is_none();
-        if is_wanted { Some(Self { file, is_fatal }) } else { None }
+        if is_wanted { Some(Self { file }) } else { None }
     }
 
     pub(super) fn prepare(&self, environment: &mut Environment) {
@@ -34,14 +33,6 @@ impl Singletons {
 
     pub(super) fn has_found_one(&self) -> bool {
         fs::read_to_string(&self.file).is_ok_and(|text| text.contains(ALONE))
-    }
-
-    pub(super) fn message(&self) -> String {
-        let level = if self.is_fatal { "error" } else { "warning" };
-        format!(
-            "srun: {level}: the tasks use Open MPI and have not met, because Headroom serves no PMIx: each is rank 0 \
-             of 1. Start them with mpirun, or add --mpi=none if they are meant to run alone"
-        )
     }
 }
 
