@@ -19,7 +19,10 @@ use headroom_jobs::{
     context::{Peer, Peers, Rank, Start},
     engine::Engine,
     job::{Job, OutputPath},
-    kinds::{gang, service::volumes},
+    kinds::{
+        gang,
+        service::{saved_files, volumes},
+    },
     rows,
     spec::Kind,
 };
@@ -91,6 +94,8 @@ fn describe(job: &Job, start: &Start, hostname: &str, secret: &str) -> v1::TaskI
             let required = volumes::required(job, position);
             instance.used_volumes =
                 required.map(|(names, has_anonymous)| v1::UsedVolumes { names, has_anonymous });
+            instance.saved_files_key =
+                saved_files::key(job, position, hostname).unwrap_or_default();
         }
     }
     if let Some(command) = &mut task.command {

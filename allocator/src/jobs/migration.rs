@@ -358,6 +358,7 @@ fn single_task(one: &v1::JobTask, expected: Phase) -> Task {
         image_id: String::new(),
         has_anonymous_volumes: used.has_anonymous,
         volumes: used.names,
+        ..Learned::default()
     };
     Task {
         counted_failures: one.failures,

@@ -1,17 +1,16 @@
 //! What makes a container an instance of its service, and whether it is replaced start-first.
 
-use crate::file::{Condition, MountSource, Project, Service, UpdateOrder};
+use crate::file::{MountSource, Project, Service, UpdateOrder};
 use headroom_proto::v1::{Overlap, ServiceInstance};
 
 use super::spreading;
 
 pub fn of(project: &Project, service: &Service, number: u32) -> ServiceInstance {
     let volumes = spreading::volumes(service).filter_map(|key| project.volumes.get(key));
+    // Only the file can know that two containers at once do no harm: a scheduler would run each job twice.
     let overlap = match (service.update_order, obstacle(project, service)) {
-        (Some(UpdateOrder::StopFirst), _) | (_, Some(_)) => Overlap::Unspecified,
         (Some(UpdateOrder::StartFirst), None) => Overlap::Always,
-        (None, None) if is_doubtful(project, service) => Overlap::Unspecified,
-        (None, None) => Overlap::Redirected,
+        _ => Overlap::Unspecified,
     };
     ServiceInstance {
         used_volumes: None,
@@ -58,30 +57,16 @@ fn obstacle(project: &Project, service: &Service) -> Option<&'static str> {
     obstacles.into_iter().find_map(|(holds, why)| holds.then_some(why))
 }
 
-/// Whether two containers at once may do harm, so that only the file can allow them.
-fn is_doubtful(project: &Project, service: &Service) -> bool {
-    let mut dependencies = project.services.iter().flat_map(|other| &other.depends_on);
-    service
-        .mounts
-        .iter()
-        .any(|mount| !mount.read_only && matches!(mount.source, MountSource::Path(_)))
-        || dependencies.any(|it| it.service == service.name && it.condition == Condition::Completed)
-        || service.network_mode.is_some()
-        || service.container.privileged
-        || !service.container.devices.is_empty()
-        || service.gpus.is_some()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::tests::project;
 
     #[test]
-    fn ports_and_data_decide_the_order_of_a_replacement() {
+    fn a_replacement_is_start_first_only_on_request_and_if_ports_and_data_allow_it() {
         let first = "deploy: {update_config: {order: start-first}}";
         for (keys, expected, warns) in [
-            ("volumes: ['./conf:/c:ro', 'data:/d:ro']".to_owned(), Overlap::Redirected, false),
+            ("volumes: ['./conf:/c:ro', 'data:/d:ro']".to_owned(), Overlap::Unspecified, false),
             (
                 "deploy: {update_config: {order: stop-first}}".to_owned(),
                 Overlap::Unspecified,

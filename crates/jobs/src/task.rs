@@ -73,6 +73,19 @@ pub struct Learned {
     pub has_anonymous_volumes: bool,
     /// The named volumes that it has run with.
     pub volumes: Vec<String>,
+    /// The node of its last container.
+    #[serde(skip_serializing_if = "is_default")]
+    pub hostname: String,
+    /// How often that node has changed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub moves: u32,
+}
+
+impl Learned {
+    pub(crate) fn moves_after_start_on(&self, hostname: &str) -> u32 {
+        let is_move = !self.hostname.is_empty() && self.hostname != hostname;
+        self.moves.wrapping_add(is_move.into())
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

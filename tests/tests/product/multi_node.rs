@@ -22,6 +22,7 @@ services:
     <<: *all
     command: sh -c 'busybox wget -qO /tmp/index.html http://store:81 && exec busybox httpd -f -p 80 -h /tmp'
     depends_on: [store]
+    deploy: {update_config: {order: start-first}}
     healthcheck: {test: busybox wget -qO- http://127.0.0.1, interval: 200ms}
   store:
     <<: *all

@@ -1,7 +1,15 @@
 //! The nodes that a task may start on.
 
-use crate::{context::Context, job::Job, kinds::gang, lent_sizes, spec::Apart, task::Task};
+use crate::{
+    context::Context,
+    job::Job,
+    kinds::{gang, service::saved_files},
+    lent_sizes,
+    spec::Apart,
+    task::Task,
+};
 use headroom_allocator_core::{
+    agent_status::Standing,
     request::{Nodes, Request},
     time::millis,
 };
@@ -11,6 +19,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 const APART_FOR: Duration = Duration::from_secs(1);
 /// How long a retry waits for a node on which the task has not failed.
 const ELSEWHERE_FOR: Duration = Duration::from_secs(10);
+/// How long a service waits for capacity on the node that has its saved files.
+const FILES_NODE_FOR: Duration = Duration::from_secs(10);
 /// A task without a time limit prefers a node that lends for at least this long.
 const ASSUMED_RUN_TIME: Duration = Duration::from_secs(3_600);
 
@@ -18,6 +28,9 @@ const ASSUMED_RUN_TIME: Duration = Duration::from_secs(3_600);
 pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     let (now, task) = (cx.now.time, job.tasks.get(position));
     let mut request = required(job, cx, position);
+    if let Some(request) = on_node_with_files(job, cx, position, &request) {
+        return request;
+    }
     let set_aside =
         cx.set_aside.of(now, job.number(), &job.summary().user).map(|node| node.hostname.clone());
     let is_patient = job.spec().gang.is_none() && job.has_waited(now, position) < ELSEWHERE_FOR;
@@ -33,6 +46,33 @@ pub(super) fn request(job: &Job, cx: &Context<'_>, position: usize) -> Request {
         }
     }
     within_lending_hours(job, cx, position, &request).unwrap_or(request)
+}
+
+/// The request for the node that has the saved files of a service. `None`: it cannot start there, or has waited for that
+/// node long enough.
+fn on_node_with_files(
+    job: &Job,
+    cx: &Context<'_>,
+    position: usize,
+    request: &Request,
+) -> Option<Request> {
+    let hostname = saved_files::node(job, position)?.to_owned();
+    let mut nodes = request.nodes.as_deref().cloned().unwrap_or_default();
+    let is_open = cx
+        .state()
+        .agents
+        .iter()
+        .any(|agent| agent.node.hostname == hostname && agent.standing == Standing::Active);
+    if !is_open
+        || !nodes.include(&hostname)
+        || unstartable_on(job, position).contains(&hostname)
+        || job.has_waited(cx.now.time, position) >= FILES_NODE_FOR
+    {
+        return None;
+    }
+    nodes.only = vec![hostname];
+    let request = Request { nodes: Some(Arc::new(nodes)), ..request.clone() };
+    could_host(job, cx, &request).then_some(request)
 }
 
 /// The request for the nodes whose lending hours last until the task has finished. `None`: any node will do.

@@ -4,6 +4,7 @@ pub(crate) mod peers;
 pub mod redeploy;
 pub(crate) mod replace;
 pub(crate) mod rollback;
+pub mod saved_files;
 pub(crate) mod sizes;
 pub mod volumes;
 

@@ -207,3 +207,97 @@ fn a_service_waits_while_a_volume_that_it_has_used_is_missing() {
     shop.ok(&["job", "run"]);
     has_started(&shop.docker, "shop-cache-1", 1);
 }
+
+/// Each start prints how many there were, and its host name. The first one deletes a file of the image.
+const COUNTER: &str = "\
+services:
+  counter:
+    <<: *base
+    environment: [V=1]
+    deploy: {restart_policy: {condition: any, delay: 1s}}
+    command:
+      - sh
+      - -c
+      - |
+        echo >> /starts; starts=$$(wc -l < /starts)
+        [ $$starts = 1 ] && busybox rm /marker
+        echo $$starts $$(hostname) $$OF_IMAGE $$(ls /marker 2> /dev/null) > /state
+        exec sleep 1000
+";
+
+#[test]
+fn files_outside_of_volumes_outlive_crashes_but_no_change() {
+    let settings = Settings::quick().allocator("agent_timeout = \"3s\"\nagent_loss_limit = 1\n");
+    let Some(shop) = Shop::start(settings) else { return };
+    let docker = Docker::start_bridged(&[]).expect("a second Docker");
+    let mut far = Far { agent: None, docker, workspace: Workspace::new() };
+    for docker in [&shop.docker, &far.docker] {
+        docker.image_with("counter", "ENV OF_IMAGE=set");
+    }
+    let text = COUNTER.replace("environment", "image: counter\n    environment");
+    let state = || shop.headroom(&["exec", "shop-counter-1", "cat", "/state"]).out;
+    let until_start = |number: u32| {
+        wait_until(&format!("start {number}"), || state().starts_with(&format!("{number} ")));
+    };
+    let crash = |docker: &Docker| docker.run(&["kill", &container(docker, "shop-counter-1")]);
+    let saved = |docker: &Docker| {
+        docker.run(&["images", "--all", "--quiet", "--filter=label=headroom.saved-files.agent"])
+    };
+
+    // Another node would do as well, and has more capacity.
+    shop.write(&text);
+    shop.ok(&["job", "run"]);
+    far.start_agent(&shop);
+    until_start(1);
+    let first = state();
+    // More often than an image has commits.
+    for number in 2..=19 {
+        crash(&shop.docker);
+        until_start(number);
+    }
+    assert_eq!(state(), first.replacen('1', "19", 1));
+    assert!(first.ends_with(" set\n"), "{first}");
+    wait_until("the merged layers are gone", || saved(&shop.docker).lines().count() <= 3);
+    shop.write(&text.replace("V=1", "V=2"));
+    shop.ok(&["job", "run"]);
+    until_start(1);
+    crash(&shop.docker);
+    until_start(2);
+    shop.ok(&["job", "stop"]);
+    wait_until("its saved files are gone", || saved(&shop.docker).is_empty());
+
+    shop.ok(&["job", "run", "--node", "far"]);
+    until_start(1);
+    far.lose_power(&shop);
+    far.start_agent(&shop);
+    until_start(2);
+    shop.ok(&["job", "stop"]);
+}
+
+#[test]
+fn a_stop_first_service_leaves_a_drained_node_before_it_starts_on_another() {
+    let Some(shop) = Shop::start(Settings::quick().agent("hostname = \"near\"\n")) else { return };
+    let docker = Docker::start_bridged(&[]).expect("a second Docker");
+    let mut far = Far { agent: None, docker, workspace: Workspace::new() };
+    shop.write("services: {scheduler: {<<: *base, restart: always, command: sleep 1000}}");
+    shop.ok(&["job", "run"]);
+    far.start_agent(&shop);
+    shop.ok(&["drain", "near"]);
+    wait_until("it has moved", || !container(&far.docker, "shop-scheduler-1").is_empty());
+    assert_eq!(container(&shop.docker, "shop-scheduler-1"), "");
+    shop.ok(&["job", "stop"]);
+}
+
+#[test]
+fn a_constraint_is_not_ignored_if_several_nodes_would_do() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    let docker = Docker::start_bridged(&[]).expect("a second Docker");
+    let mut far = Far { agent: None, docker, workspace: Workspace::new() };
+    far.start_agent(&shop);
+    let deploy = "{placement: {constraints: [node.hostname == far]}}";
+    shop.write(&format!("services: {{db: {{<<: *base, command: sleep 1000, deploy: {deploy}}}}}"));
+    let done = shop.headroom(&["job", "run"]);
+    assert!(done.code == 2 && done.err.contains("count only with --spread"), "{done:?}");
+    assert!(shop.ok(&["job", "run", "--node", "far"]).contains("running on far"));
+    shop.ok(&["job", "stop"]);
+}

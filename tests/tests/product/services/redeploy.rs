@@ -1,4 +1,4 @@
-//! A redeploy on one node fails no request.
+//! A redeploy stops the old container first. One that is start-first fails no request.
 
 use super::{Shop, container};
 use headroom_tests::{Settings, wait_until};
@@ -12,7 +12,7 @@ services:
     image: api
     restart: always
     command: sh -c 'sleep 1; echo $$VERSION > /tmp/index.html; exec busybox httpd -f -p 80 -h /tmp'
-    deploy: {replicas: REPLICAS}
+    deploy: {replicas: REPLICAS, update_config: {order: start-first}}
   client:
     <<: *base
     volumes: [./out:/out]
@@ -72,4 +72,29 @@ fn one_replica_is_replaced_without_a_failed_request() {
 #[test]
 fn three_replicas_are_replaced_without_a_failed_request() {
     redeploy(3);
+}
+
+#[test]
+fn two_versions_of_a_scheduler_never_tick_together() {
+    const SCHEDULER: &str = "
+services:
+  scheduler:
+    <<: *base
+    restart: always
+    environment: {VERSION: one}
+    command: sh -c 'while sleep 0.05; do echo $$VERSION $$(busybox date +%s); done'
+";
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    shop.write(SCHEDULER);
+    shop.ok(&["job", "run"]);
+    shop.write(&SCHEDULER.replace("VERSION: one", "VERSION: two"));
+    shop.ok(&["job", "run"]);
+    let seconds = |version: &str| -> Vec<u64> {
+        let log = shop.ok(&["job", "logs", "shop", "scheduler"]);
+        log.lines().filter_map(|line| line.strip_prefix(version)?.trim().parse().ok()).collect()
+    };
+    wait_until("the new version ticks", || !seconds("two").is_empty());
+    let last_old = seconds("one").into_iter().max().expect("a tick");
+    let first_new = seconds("two").into_iter().min().expect("a tick");
+    assert!(last_old <= first_new, "{last_old} {first_new}");
 }

@@ -5,6 +5,7 @@ services:
     image: busybox
     command: sh -c 'sleep 5; echo ${VERSION} > /index.html; exec httpd -f -p 80 -h /'
     stop_grace_period: 1s
+    deploy: {update_config: {order: start-first}}
   client:
     image: busybox
     command:

@@ -159,7 +159,10 @@ impl Daemon {
         Ok(pid.filter(|pid| *pid > 0).map(|pid| (pid, stop_signal)))
     }
 
-    async fn inspect(&self, name: &str) -> Result<Option<ContainerInspectResponse>, DockerError> {
+    pub(super) async fn inspect(
+        &self,
+        name: &str,
+    ) -> Result<Option<ContainerInspectResponse>, DockerError> {
         let request = self.quick.inspect_container(name, None::<InspectContainerOptions>);
         self.quickly("look up the container", found(request)).await
     }

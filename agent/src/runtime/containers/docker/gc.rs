@@ -89,12 +89,13 @@ impl Sweeper {
             if !supervisor.is_err_and(|error| error.proves_absence()) {
                 continue;
             }
-            match daemon.remove(&docker_id).await {
+            match daemon.save_and_remove(&self.layout, &docker_id).await {
                 Ok(()) => removed += 1,
                 Err(error @ DockerError::Away { .. }) => return Err(error),
                 Err(error) => warn!("{error}"),
             }
         }
+        daemon.remove_unused_images(&self.layout).await?;
         Ok(removed)
     }
 }

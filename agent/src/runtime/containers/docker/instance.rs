@@ -1,5 +1,5 @@
 //! Containers that are replicas of a Compose service. An instance outlives its containers: each next one gets the same
-//! anonymous volumes and the same pair of addresses.
+//! anonymous volumes and the same pair of addresses, and after a crash the same files.
 //!
 //! | what may fail | what follows |
 //! |---|---|
@@ -18,6 +18,7 @@ pub(super) mod listing;
 mod readiness;
 mod redirects;
 pub(super) mod routing;
+pub(super) mod saved_files;
 pub(super) mod volumes;
 
 use std::collections::HashMap;
@@ -45,6 +46,7 @@ pub struct Instance {
     pub shared_volumes: Vec<String>,
     pub used_volumes: Vec<String>,
     pub has_used_anonymous_volumes: bool,
+    pub saved_files_key: String,
 }
 
 /// Whether the next container may start while this one runs.
@@ -65,7 +67,9 @@ impl From<wire::ServiceInstance> for Instance {
             wire::Overlap::Redirected => Overlap::Redirected,
             wire::Overlap::Always => Overlap::Always,
         };
-        let wire::ServiceInstance { project, service, number, shared_volumes, .. } = given;
+        let wire::ServiceInstance {
+            project, service, number, shared_volumes, saved_files_key, ..
+        } = given;
         let used = given.used_volumes.unwrap_or_default();
         Self {
             project,
@@ -75,6 +79,7 @@ impl From<wire::ServiceInstance> for Instance {
             shared_volumes,
             used_volumes: used.names,
             has_used_anonymous_volumes: used.has_anonymous,
+            saved_files_key,
         }
     }
 }

@@ -78,7 +78,10 @@ pub(super) async fn clear_up(
     place: &DockerContext,
 ) -> Result<(), DockerError> {
     let daemon = Daemon::connect(&place.socket).await?;
-    daemon.remove(name).await?;
+    match Layout::of_container(dir) {
+        Some(layout) => daemon.save_and_remove(&layout, name).await?,
+        None => daemon.remove(name).await?,
+    }
     for network in docker.iter().copied().flat_map(DockerSpec::own_networks) {
         let _unused = lock(dir, Layout::containers, FlockArg::LockExclusiveNonblock).await;
         daemon.leave_network(network, &place.owner).await;

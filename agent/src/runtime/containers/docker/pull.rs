@@ -34,7 +34,7 @@ impl Image {
 }
 
 impl Daemon {
-    async fn find_image(&self, name: &str) -> Result<Option<Image>, DockerError> {
+    pub(super) async fn find_image(&self, name: &str) -> Result<Option<Image>, DockerError> {
         let request = found(self.quick.inspect_image(name));
         let found = self.quickly(&format!("look up the image {name}"), request).await?;
         Ok(found.map(|found| Image {

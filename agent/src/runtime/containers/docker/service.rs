@@ -11,7 +11,7 @@ use super::instance::conflicts::{OVERLAP_LABEL, Starting};
 use super::instance::health::{Monitor, start_check};
 use super::instance::listing::Listed;
 use super::instance::routing::Routing;
-use super::instance::{Instance, InstanceStatus, Overlap, volumes};
+use super::instance::{Instance, InstanceStatus, Overlap, saved_files, volumes};
 use super::pull::Image;
 use super::{Daemon, DockerError, DockerSpec, Network, SANDBOX};
 use crate::runtime::containers::{Check, Layout, Monitoring, SupervisorSpec};
@@ -67,6 +67,24 @@ impl<'a> Service<'a> {
         let image_id = image.id.clone();
         let status = InstanceStatus { image_id, has_own_volumes, can_overlap, reports_health };
         Ok(Self { instance, status, check, predecessor, routing: Arc::default() })
+    }
+
+    /// Gives the container the files of the instance's last one, if that has crashed. `dir`: the container's.
+    pub(super) async fn restore_files(
+        &self,
+        daemon: &Daemon,
+        dir: &Path,
+        launch: &SupervisorSpec,
+        image: &Image,
+        body: &mut ContainerCreateBody,
+    ) -> Result<(), DockerError> {
+        let Some(layout) = Layout::of_container(dir) else { return Ok(()) };
+        match saved_files::mark(&layout, self.instance, &launch.spec, image, body)? {
+            Some(tag) if self.predecessor.is_none() => {
+                daemon.restore_files(&layout, &tag, body).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Chooses its addresses, once its networks exist. `dir`: the container's; `cgroup`: the task's, of v2.

@@ -92,8 +92,10 @@ impl Container {
         body.image = Some(image.name.clone());
         let mut service = None;
         if let Some(instance) = &docker.instance {
-            service =
-                Some(Service::admit(&daemon, instance, &self.launch, &image, &mut body).await?);
+            let admitted =
+                Service::admit(&daemon, instance, &self.launch, &image, &mut body).await?;
+            admitted.restore_files(&daemon, &self.dir, &self.launch, &image, &mut body).await?;
+            service = Some(admitted);
         }
         if docker.is_unified {
             image::complete(&mut body, image.config);

@@ -85,7 +85,8 @@ fn hand_over(
     job.requeue(position);
 }
 
-/// A service starts elsewhere before it is killed on a drained node. The core waits for that for a while.
+/// A service starts elsewhere before it is killed on a drained node, unless it is one of Compose that is replaced
+/// stop-first. The core waits for that for a while.
 pub(crate) fn drained(job: &mut Job, cx: &mut Context<'_>) {
     let is_drained = |agent| {
         cx.state().agents.get(agent).is_some_and(|it| matches!(it.standing, Standing::Draining(_)))
@@ -96,7 +97,9 @@ pub(crate) fn drained(job: &mut Job, cx: &mut Context<'_>) {
     for (position, handle) in drained.collect::<Vec<_>>() {
         let spec = job.spec().task(position);
         let is_bound = job.stays() || job.data(position).is_some() || spec.hostnames.len() == 1;
-        let moves = spec.always && !is_bound && job.tasks.get(position).stop.is_none();
+        let is_stop_first = spec.service.keeps_volumes && !spec.service.may_overlap;
+        let moves =
+            spec.always && !is_bound && !is_stop_first && job.tasks.get(position).stop.is_none();
         match job.stage(cx.now.time, position) {
             Stage::Healthy | Stage::Unhealthy if moves => {
                 hand_over(job, cx, (position, handle), true)

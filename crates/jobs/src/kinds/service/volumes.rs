@@ -21,6 +21,8 @@ pub(crate) fn note_container(
         let is_current = !task.is_outdated();
         let learned = task.learned.get_or_insert_default();
         learned.has_anonymous_volumes = container.has_anonymous_volumes;
+        learned.moves = learned.moves_after_start_on(hostname);
+        hostname.clone_into(&mut learned.hostname);
         if is_current {
             learned.image_id.clone_from(&container.image_id);
             learned.volumes.clone_from(&spec.task(position).service.volumes);
