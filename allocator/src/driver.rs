@@ -10,6 +10,7 @@ mod cluster_size;
 mod event_bus;
 mod event_loop;
 mod feed;
+mod full_disk;
 mod initial_config;
 mod jobs;
 pub mod metrics;
@@ -29,7 +30,7 @@ use crate::{
     convert::agent::ReturnedTasks,
     driver::metrics::DriverMetrics,
     jobs::{Core, Jobs, Request},
-    state::{history::History, registry::Store, view::View},
+    state::{history::History, registry::Store, spare_space::SpareSpace, view::View},
 };
 use feed::Outlet;
 use headroom_allocator_core::{
@@ -130,6 +131,8 @@ struct Status {
     epoch: u32,
     /// The reason why records cannot be committed now. None if they can.
     trouble: Option<String>,
+    /// Whether the last commit has failed. A slow one is trouble too.
+    is_read_only: bool,
 }
 
 /// Identifies one stream of an agent.
@@ -152,6 +155,8 @@ pub struct Driver {
     access: watch::Receiver<Arc<Access>>,
     job_changes: broadcast::Sender<u64>,
     next_upload: watch::Receiver<Option<Instant>>,
+    /// `None`: it has no state directory.
+    spare_space: Option<SpareSpace>,
 }
 
 /// A handle that tells when the core's thread has ended.
@@ -191,7 +196,8 @@ impl Driver {
         metrics: Arc<DriverMetrics>,
     ) -> io::Result<(Self, CoreThread, mpsc::Receiver<Request>)> {
         let (inputs, queue) = mpsc::channel(INPUT_QUEUE);
-        let (told, status) = watch::channel(Status { epoch: machine.epoch(), trouble: None });
+        let (told, status) =
+            watch::channel(Status { epoch: machine.epoch(), trouble: None, is_read_only: false });
         let event_bus = event_bus::EventBus::new();
         let (writer, outcomes) = writer::Writer::start(store, Arc::clone(&metrics))?;
         let (shown, access) = watch::channel(Arc::clone(&machine.state().access));
@@ -224,7 +230,7 @@ impl Driver {
         };
         let core_thread = CoreThread::spawn(owner.run(queue, outcomes))?;
         Ok((
-            Self { inputs, status, event_bus, access, job_changes, next_upload },
+            Self { inputs, status, event_bus, access, job_changes, next_upload, spare_space: None },
             core_thread,
             requested,
         ))

@@ -7,6 +7,7 @@ pub(crate) mod lease;
 pub(crate) mod peers;
 pub mod registry;
 pub(crate) mod session_timeout;
+pub(crate) mod spare_space;
 pub(crate) mod state_file;
 pub mod store_claim;
 pub(crate) mod task_archive;

@@ -164,6 +164,7 @@ impl Jobs for JobService {
         let selected = self.own(&rights, request.job).await?;
         let (target, by, number) = (selected.clone(), viewer.name.clone(), selected.number);
         let exit_code = request.exit_code.map(|code| code.min(u8::MAX.into()));
+        let _space = self.driver.make_space_for_removal().await;
         self.driver
             .change_jobs(move |jobs, core| jobs.cancel(core, &target, (&by, grace, exit_code)))
             .await?;
@@ -182,6 +183,7 @@ impl Jobs for JobService {
         let rights = Rights::of(&request)?;
         let (number, viewer) =
             (self.own_job(&rights, request.into_inner().job).await?, rights.viewer(""));
+        let _space = self.driver.make_space_for_removal().await;
         let deleted = self.driver.change_jobs(move |jobs, _| {
             let record = jobs.engine.job(number).map(|job| job_out(job, &viewer));
             let sandboxes = jobs.engine.job(number).map(Job::frameworks_by_node);

@@ -466,7 +466,16 @@ impl Operator for OperatorService {
         let queue = self.driver.query_jobs(move |state, known, now| {
             jobs::queue::answer(state, &known.engine, now, &viewer, request.get_ref())
         });
-        Ok(Response::new(queue.await?))
+        let mut queue = queue.await?;
+        if let Some(reason) = self.driver.why_read_only() {
+            let is_blocked_job = |row: &&mut v1::QueuedJob| {
+                row.number.is_some() && row.state() == v1::QueueState::Blocked
+            };
+            for row in queue.jobs.iter_mut().filter(is_blocked_job) {
+                row.reason.clone_from(&reason);
+            }
+        }
+        Ok(Response::new(queue))
     }
 
     async fn get_usage_report(
@@ -571,6 +580,7 @@ impl Operator for OperatorService {
         if let Some(owner) = owner.filter(|_| !rights.are_all()) {
             rights.own(Thing::Framework(&text), &owner).await?;
         }
+        let _space = self.driver.make_space_for_removal().await;
         self.driver.call(Command::Teardown(id)).await?;
         info!(target: AUDIT, framework = %id, "an operator tore a framework down");
         Ok(Response::new(v1::TeardownFrameworkResponse {}))

@@ -25,6 +25,7 @@ use crate::{
         lease::Lease,
         peers::Peers,
         registry::{Begun, OwnKey, RegistryError},
+        spare_space::SpareSpace,
         task_archive,
     },
 };
@@ -148,6 +149,8 @@ pub(crate) async fn lead(
     let metrics = Arc::new(DriverMetrics::default());
     let started = Driver::start(machine, seeds, tables, store, Arc::clone(&metrics));
     let (driver, core_thread, requests) = started.map_err(ServeError::Thread)?;
+    let spare_space = SpareSpace::new(&config.state_dir);
+    let driver = driver.with_spare_space(spare_space.clone());
     if is_new || is_replaced || (is_exposed && !config.open) {
         close(config, &driver, &key).await?;
     }
@@ -198,6 +201,7 @@ pub(crate) async fn lead(
         directory.clone(),
         Arc::new(rights),
     ));
+    jobs.spawn(spare_space.maintain());
     jobs.spawn(usage_sampler.run());
     jobs.spawn(lending_report::keep_reading(driver.clone(), recorder));
     jobs.spawn(files.clone().maintain(opener));

@@ -45,6 +45,10 @@ impl Loop {
                 self.forget_later_epoch();
             }
         }
+        let is_read_only = self.is_read_only;
+        self.status.send_if_modified(|status| {
+            std::mem::replace(&mut status.is_read_only, is_read_only) != is_read_only
+        });
         self.carry_out(now);
     }
 
@@ -77,10 +81,10 @@ impl Loop {
         self.streams.end_all(&Ended::NewTerm(why.to_owned()));
         let now = self.now();
         let keys = records.iter().map(Record::key).collect();
-        let next =
-            self.machine.next_term(now, epoch, records.iter().cloned()).and_then(|machine| {
-                Ok((self.jobs.next_term(at(now), machine.state(), records)?, machine))
-            });
+        let with_owners = records.iter().map(|record| self.with_owner(record));
+        let next = self.machine.next_term(now, epoch, with_owners).and_then(|machine| {
+            Ok((self.jobs.next_term(at(now), machine.state(), records)?, machine))
+        });
         let _ = self.job_changes.send(0);
         match next {
             Ok(next) => (self.jobs, self.machine) = next,
@@ -92,6 +96,18 @@ impl Loop {
         }
         self.history.begin_term();
         self.status.send_modify(|status| status.epoch = epoch.number);
+    }
+
+    /// A framework's record lacks the person that it counts for. The framework says that when it subscribes again, but
+    /// no job does so while the registry is read-only.
+    fn with_owner(&self, record: &Record) -> Record {
+        let mut record = record.clone();
+        if let Record::Framework(id, info) = &mut record
+            && let Some(known) = self.machine.state().frameworks.get(id)
+        {
+            info.person.clone_from(&known.info.person);
+        }
+        record
     }
 
     /// Stops the allocator. The next start restores the state from the registry.

@@ -24,6 +24,8 @@ use thiserror::Error;
 use tracing::warn;
 use uuid::Uuid;
 
+/// The file of an embedded registry, in a state directory.
+pub(crate) const REGISTRY_FILE: &str = "registry.redb";
 /// The directory of the store, in a state directory.
 pub(crate) const STORE_DIR: &str = "inputs";
 

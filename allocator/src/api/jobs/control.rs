@@ -92,6 +92,7 @@ impl JobService {
             let all = jobs.engine.unfinished_below(u64::MAX);
             all.filter(|job| is_meant(job.summary())).map(Job::number).collect::<Vec<_>>()
         });
+        let _space = self.driver.make_space_for_removal().await;
         let mut numbers = Vec::new();
         for chunk in selected.await?.chunks(CANCELS_PER_DECISION) {
             let mut chunk = chunk.to_vec();

@@ -75,6 +75,7 @@ impl JobService {
         let (number, task_id) = (selected.number, only(task)?.task_id);
         let attempt = attempt_in(&request.start_id)?;
         info!(target: AUDIT, job = number, task = task_id, "somebody deleted a result");
+        let _space = self.driver.make_space_for_removal().await;
         let deleted = self.driver.change_jobs(move |jobs, core| {
             Ok(jobs.engine.delete_result(core.now, number, &task_id, attempt, &request.output)?)
         });

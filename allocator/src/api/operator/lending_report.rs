@@ -95,6 +95,8 @@ pub(super) async fn report(
         );
         return Err(wrong("bucket_ms", problem).into());
     }
+    // The file is read after a write.
+    let _space = driver.release_spare_space().await;
     take_readings(driver, recorder).await;
     let is_one_of_several = recorder.is_one_of_several;
     let report = recorder.read(move |store| {

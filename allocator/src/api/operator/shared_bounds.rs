@@ -23,14 +23,14 @@ pub(super) fn warnings(state: &State, rights: &Rights) -> Vec<String> {
     let advice =
         |text| format!("{text}; `headroom limit set --max-jobs` bounds what a user submits");
     if is_near(state.frameworks.len(), MAX_FRAMEWORKS, NEAR_PERCENT) {
-        let mut holdings = frameworks().map(|info| (info.person.as_str(), 1));
+        let mut holdings = frameworks().map(|info| (info.person(), 1));
         warnings.extend(
             describe("possible live jobs and frameworks", MAX_FRAMEWORKS, &mut holdings)
                 .map(advice),
         );
     }
     if is_near(state.seats.len(), MAX_SEATS, NEAR_PERCENT) {
-        let mut holdings = frameworks().map(|info| (info.person.as_str(), info.roles.len()));
+        let mut holdings = frameworks().map(|info| (info.person(), info.roles.len()));
         warnings.extend(
             describe("possible roles of all frameworks", MAX_SEATS, &mut holdings).map(advice),
         );
@@ -38,7 +38,7 @@ pub(super) fn warnings(state: &State, rights: &Rights) -> Vec<String> {
     let of_nodes = state.agents.iter().flat_map(|agent| {
         let tasks = agent.tasks.iter().filter_map(|handle| {
             let task = state.tasks.by_handle.get(handle)?;
-            Some((state.frameworks.get(&task.framework)?.info.person.as_str(), task))
+            Some((state.frameworks.get(&task.framework)?.info.person(), task))
         });
         let hostname = &agent.node.hostname;
         let port_count = agent.total.ports.count() as usize;

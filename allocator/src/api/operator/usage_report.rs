@@ -71,6 +71,8 @@ impl UsageSampler {
         viewer: Viewer,
         request: v1::GetUsageReportRequest,
     ) -> Result<v1::UsageReport, Status> {
+        // The file is read after a write.
+        let _space = self.driver.release_spare_space().await;
         self.sample().await;
         let since_ms = request.since_ms;
         let read = self.recorder.read(move |store| store.read_users(since_ms));

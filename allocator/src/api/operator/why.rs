@@ -27,6 +27,7 @@ pub(super) async fn why(
     let of_job = driver
         .query_jobs(move |state, jobs, now| of_job(state, &jobs.engine, now, (&viewer, &named)));
     let (of_job, file_hints) = of_job.await?.unzip();
+    let is_job = of_job.is_some();
     let why = match of_job {
         None => of_core(driver, rights, subject.clone(), None).await?,
         Some(OfJob { explanation: Explanation::Own(why), .. }) => Some(why),
@@ -45,6 +46,14 @@ pub(super) async fn why(
     let mut why = why.ok_or_else(|| {
         Status::not_found(format!("no task, framework or node is called {subject:?}"))
     })?;
+    if is_job
+        && why.waiting
+        && !why.impossible
+        && let Some(reason) = driver.why_read_only()
+    {
+        why =
+            Why { summary: format!("{subject} waits: {reason}"), waiting: true, ..Why::default() };
+    }
     why.hints.extend(file_hints.unwrap_or_default());
     if !rights.see_others() {
         why.hide_other_frameworks();

@@ -81,13 +81,13 @@ pub(crate) fn sees_user(viewer: &Viewer, user: &str) -> bool {
 fn is_visible(entry: &Entry<'_>, viewer: &Viewer) -> bool {
     match entry.job {
         Some(job) => viewer.sees(job.summary()),
-        None => sees_user(viewer, &entry.framework.info.person),
+        None => sees_user(viewer, entry.framework.info.person()),
     }
 }
 
 fn passes_filters(entry: &Entry<'_>, request: &v1::GetQueueRequest) -> bool {
     let info = &entry.framework.info;
-    (request.user.is_empty() || request.user == info.person)
+    (request.user.is_empty() || request.user == info.person())
         && (request.role.is_empty() || info.roles.contains(&request.role))
         && (request.framework.is_empty()
             || request.framework == info.name
@@ -114,7 +114,7 @@ fn row(state: &State, engine: &Engine, now: Now, entry: &Entry<'_>) -> v1::Queue
         number: job.map(Job::number),
         name: job.map_or(&info.name, |job| &job.summary().name).clone(),
         framework_id: framework.id.to_string(),
-        user: info.person.clone(),
+        user: info.person().to_owned(),
         role: info.roles.first().cloned().unwrap_or_default(),
         task_resources: Some(amounts_out(backlog.next)),
         revocable: info.accepts_revocable,
@@ -223,8 +223,8 @@ fn users(
     let mut rows: Vec<_> = rows.into_values().collect();
     if !request.role.is_empty() {
         let in_role = state.frameworks.values().filter(|it| it.info.roles.contains(&request.role));
-        let in_role: BTreeSet<_> = in_role.map(|framework| &framework.info.person).collect();
-        rows.retain(|row| in_role.contains(&row.user));
+        let in_role: BTreeSet<_> = in_role.map(|framework| framework.info.person()).collect();
+        rows.retain(|row| in_role.contains(row.user.as_str()));
     }
     rows.iter_mut().for_each(|row| row.roles.truncate(MAX_NAMES));
     rows.sort_by(|one, other| other.share.total_cmp(&one.share));

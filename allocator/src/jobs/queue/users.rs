@@ -24,7 +24,7 @@ pub(crate) fn loads<'a>(state: &'a State, entries: &[Entry<'a>]) -> BTreeMap<&'a
     let mut loads = BTreeMap::<&str, Load>::new();
     for task in state.tasks.by_handle.values().filter(|task| task.state.holds_resources()) {
         let Some(framework) = state.frameworks.get(&task.framework) else { continue };
-        let load = loads.entry(&framework.info.person).or_default();
+        let load = loads.entry(framework.info.person()).or_default();
         load.running_tasks += usize::from(!task.kind.is_executor());
         load.held = load.held.plus(task.request.amounts);
         if task.revocable {
@@ -34,7 +34,7 @@ pub(crate) fn loads<'a>(state: &'a State, entries: &[Entry<'a>]) -> BTreeMap<&'a
         add(&mut load.used.memory_milli_mib, task.usage.usage.memory_milli_mib);
     }
     for entry in entries {
-        let load = loads.entry(&entry.framework.info.person).or_default();
+        let load = loads.entry(entry.framework.info.person()).or_default();
         load.waiting_jobs += 1;
         load.waiting_tasks += entry.backlog.tasks;
         load.waiting = load.waiting.plus(entry.backlog.total);

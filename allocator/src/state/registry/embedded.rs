@@ -3,7 +3,7 @@
 mod file;
 
 use super::{
-    Content, RegistryError, Store, Values,
+    Content, REGISTRY_FILE, RegistryError, Store, Values,
     lock::{Lock, Noted, directory_error},
 };
 use file::Meta;
@@ -45,7 +45,7 @@ impl Embedded {
         let lock = Lock::take(directory)?;
         let mut store = Self {
             directory: directory.to_owned(),
-            file: directory.join("registry.redb"),
+            file: directory.join(REGISTRY_FILE),
             database: None,
             meta: Meta::default(),
             found_format: FORMAT,

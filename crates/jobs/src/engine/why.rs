@@ -324,9 +324,12 @@ fn check_size(
     // A gang gets ports on lent resources too.
     let any_ports = if job.spec().gang.is_some() { 0 } else { job.spec().task(position).ports };
     let request = Request { any_ports, ..job.request(position).into() };
+    // Until a framework has subscribed in this term, the core does not know which resources it takes.
+    let framework = job.framework.and_then(|id| state.frameworks.get(&id));
     if !why.impossible
         && !job.tasks.get(position).is_active()
-        && let Some(never) = job.framework.and_then(|id| state.why_never(now.time, id, &request))
+        && let Some(framework) = framework.filter(|it| it.connected)
+        && let Some(never) = state.why_never(now.time, framework.id, &request)
     {
         why.summary = format!("{}, but {}", why.summary, never.summary);
         why.hints.extend(never.hints);
