@@ -51,7 +51,7 @@ pub use mesos::{MesosFramework, NoEvent};
 pub use network::{Link, Network};
 pub use ports::free_port;
 pub use program::Program;
-pub use reference_cluster::{NodeSize, ReferenceCluster};
+pub use reference_cluster::{FaultyCluster, Host, NodeSize, ReferenceCluster};
 pub use registry::Registry;
 pub use small_disk::SmallDisk;
 pub use small_ensemble::SmallEnsemble;

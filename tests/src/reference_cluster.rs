@@ -9,6 +9,10 @@
 //!
 //! [`ReferenceCluster::with_nodes`] gives other nodes, and [`ReferenceCluster::sign_in`] adds `dan` and `eve`.
 
+mod faults;
+
+pub use faults::{FaultyCluster, Host};
+
 use std::{
     fs::{self, DirBuilder},
     os::unix::fs::{DirBuilderExt as _, chown},
@@ -87,7 +91,21 @@ impl ReferenceCluster {
     /// As [`Self::without_nodes`], with machines for so many.
     #[must_use]
     pub fn new(node_count: usize, installed: &[(&Path, &str)]) -> Option<Self> {
-        let names = machine_names(node_count);
+        let (mut cluster, _) = Self::machines(node_count, 0, installed)?;
+        cluster.start_allocator();
+        cluster.sign_in(&SIGNED_IN_USERS);
+        Some(cluster)
+    }
+
+    /// Nothing runs on them yet. The list has the machines for further allocators.
+    fn machines(
+        node_count: usize,
+        standby_count: usize,
+        installed: &[(&Path, &str)],
+    ) -> Option<(Self, Vec<Machine>)> {
+        let mut names = machine_names(node_count);
+        let first_standby = names.len();
+        names.extend((0..standby_count).map(|standby| format!("allocator{}", standby + 2)));
         can_run().then_some(())?;
         needs!(Iproute2);
         let network = Network::new(names.len() as u8);
@@ -101,8 +119,9 @@ impl ReferenceCluster {
             Machine::new(&network, host, name, &binds)
         };
         let [laptop, login, allocator] = std::array::from_fn(machine);
-        let nodes: Vec<_> = (names.len() - node_count..names.len()).map(machine).collect();
-        let mut cluster = Self {
+        let nodes: Vec<_> = (first_standby - node_count..first_standby).map(machine).collect();
+        let standbys = (first_standby..names.len()).map(machine).collect();
+        let cluster = Self {
             agents: nodes.iter().map(|_| None).collect(),
             allocator_daemon: None,
             laptop,
@@ -119,9 +138,7 @@ impl ReferenceCluster {
         cluster
             .operator()
             .out(&format!("echo export HEADROOM_ADDRESS={} > .profile", cluster.address()));
-        cluster.start_allocator();
-        cluster.sign_in(&SIGNED_IN_USERS);
-        Some(cluster)
+        Some((cluster, standbys))
     }
 
     /// Signs users in on `laptop` and `login`. Every machine has accounts for `dan` and `eve`.
@@ -152,7 +169,7 @@ impl ReferenceCluster {
     pub fn start_allocator(&mut self) {
         self.kill_allocator();
         self.operator().write_file("allocator.toml", &format!("{}\n", self.allocator_settings));
-        let line = format!("allocator --config allocator.toml --listen {}", self.address());
+        let line = allocator_arguments(&self.allocator);
         self.allocator_daemon = Some(start_daemon(&self.allocator, &line));
         self.operator().until("headroom status");
     }
@@ -262,11 +279,7 @@ impl ReferenceCluster {
             None => format!("cpus = {}.0\nreclaim = 'off'\n", self.claimed_cpus),
         };
         root.write_file("agent.toml", &format!("{beside_others}{settings}\n"));
-        let line = format!(
-            "agent --config agent.toml --cgroup-parent {}",
-            machine.workspace.cgroups.parent()
-        );
-        self.agents[node] = Some(start_daemon(machine, &line));
+        self.agents[node] = Some(start_daemon(machine, &agent_arguments(machine)));
         self.operator()
             .until(&format!("headroom slurm sinfo -h -n node{} -o %t | grep -v down", node + 1));
     }
@@ -276,6 +289,14 @@ impl ReferenceCluster {
 fn machine_names(node_count: usize) -> Vec<String> {
     let nodes = (1..=node_count).map(|number| format!("node{number}"));
     ["laptop", "login", "allocator"].map(str::to_owned).into_iter().chain(nodes).collect()
+}
+
+fn allocator_arguments(machine: &Machine) -> String {
+    format!("allocator --config allocator.toml --listen {}:{PORT}", machine.address)
+}
+
+fn agent_arguments(machine: &Machine) -> String {
+    format!("agent --config agent.toml --cgroup-parent {}", machine.workspace.cgroups.parent())
 }
 
 fn start_daemon(machine: &Machine, arguments: &str) -> Daemon {

@@ -88,6 +88,10 @@ tools! {
         optional_programs: &["as", "gcc", "ld"],
         ..tool(WithTests, &["gcc", "libc6-dev"], &["cc"])
     };
+    Cloudpickle = Definition {
+        condition: Some(FileExists("/usr/lib/python3/dist-packages/cloudpickle")),
+        ..tool(WithTests, &["python3-cloudpickle"], &[])
+    };
     Curl = tool(WithTests, &["curl"], &["/usr/bin/curl"]);
     E2fsprogs = tool(WithTests, &["e2fsprogs"], &["mkfs.ext4"]);
     Git = tool(WithTests, &["git"], &["git"]);

@@ -1,12 +1,14 @@
 //! `cargo xtask test lent`: runs published programs on the reference cluster
 //! (`tests/tests/product/lent_servers/published.rs`).
 
-use std::{path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, time::Duration};
 
 use anyhow::Result;
 
 use super::{java, mesos, ml, python, slurm::SCIKIT_LEARN, yarn};
 use crate::{ignored_tests, install, runner::Options, workspace};
+
+const DRILL_ALLOCATORS: &str = "HEADROOM_DRILL_ALLOCATORS";
 
 /// `cargo xtask test soak`: `tests/tests/product/soak.rs`.
 pub(super) fn run_soak() -> Result<()> {
@@ -18,6 +20,21 @@ pub(super) fn run_soak() -> Result<()> {
         "",
         &Options { jobs: Some(1), timeout, ..Options::long(&variables) },
     )
+}
+
+/// `cargo xtask test lent-drill`: `tests/tests/product/lent_servers/drill.rs`.
+pub(super) fn run_drill() -> Result<()> {
+    let counts = match env::var_os(DRILL_ALLOCATORS) {
+        Some(count) => vec![count.into()],
+        None => vec!["1".into(), "3".into()],
+    };
+    for count in counts {
+        let variables = [(DRILL_ALLOCATORS, count)];
+        // The user chooses its length, and the drill has a deadline of its own.
+        let options = Options { timeout: Duration::from_hours(24), ..Options::long(&variables) };
+        ignored_tests::run_with("lent_servers", "drill::", &options)?;
+    }
+    Ok(())
 }
 
 /// `cargo xtask test sharing`: `tests/tests/product/lent_servers/sharing.rs`.

@@ -103,6 +103,8 @@ pub(crate) const SUITES: &[Suite] = &[
         lent::run_three_users, &[Apt, Jdk, Maven, Micromamba, PythonVenv]),
     suite("drill", "kills allocator and agent 25 times each under short tasks",
         product::run_drill, &[]),
+    suite("lent-drill", "runs all kinds of jobs under random faults, with one allocator and with three; 15 minutes",
+        lent::run_drill, &[]),
     suite("failover", "kills 100 leading allocators, and cuts and slows links; 20 minutes",
         product::run_failover, &[Go, Node, PythonHeaders, PythonVenv]).alias("ha"),
     suite("soak", "runs jobs for an hour with kills, and for an hour without",
