@@ -18,7 +18,7 @@ pub use dependency::{Dependency, Input};
 pub use launch::Launch;
 pub(crate) use launch::{Handover, Kill};
 pub use outputs::OutputPath;
-pub use record::{Header, Status, Summary};
+pub use record::{Header, PoolClosure, Status, Summary};
 pub use result::JobResult;
 
 pub use times::Statistics;

@@ -129,7 +129,7 @@ class Calls:
         for call in doomed:
             call.future.cancel()
 
-    def join(self, timeout_s: float) -> None:
+    def join(self, timeout_s: float | None) -> None:
         """Waits for all calls, and then for at most so long until the queue knows that."""
         with self._changed:
             self._changed.wait_for(lambda: not self._open and not self._completing)

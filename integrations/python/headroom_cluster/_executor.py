@@ -142,7 +142,8 @@ class Executor(concurrent.futures.Executor):
         self._calls.close(cancels=cancel_futures)
         try:
             if wait:
-                self._calls.join(CLOSE_TIMEOUT_S)
+                # A job whose queue is not closed would wait for this executor for `away_s`.
+                self._calls.join(CLOSE_TIMEOUT_S if cancel_futures else None)
         except KeyboardInterrupt:
             self._calls.close(cancels=True)
             raise

@@ -6,6 +6,7 @@ mod credentials;
 mod defaults;
 mod disk_floor;
 mod drill;
+mod executor_shutdown;
 mod files;
 mod full_allocator;
 mod guard;

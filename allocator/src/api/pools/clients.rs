@@ -112,6 +112,7 @@ pub(super) async fn update(
     let missing = objects::missing(&pools, &pool, rights.are_all(), named).await?;
     let epoch = pool.epoch.clone();
     let max_bytes = pools.max_bytes(&pool);
+    let is_closing = update.close;
     let updated = pools.change(&pool, move |state| {
         let Update { keep, release, calls, close, .. } = update;
         let phase = state.contact();
@@ -130,7 +131,12 @@ pub(super) async fn update(
         }
         Updated { phase, epoch, last_id: state.queue.last_id(), missing }
     });
-    Ok(Json(updated.await?))
+    let updated = updated.await?;
+    if is_closing {
+        // The executor exits after this answer, so the job's record has to know by then.
+        pools.steer_one(&pool).await?;
+    }
+    Ok(Json(updated))
 }
 
 /// Answers when there is news.

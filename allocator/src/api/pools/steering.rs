@@ -57,7 +57,7 @@ impl Pools {
         }
     }
 
-    async fn steer_one(&self, pool: &Arc<Pool>) -> Result<(), Status> {
+    pub(super) async fn steer_one(&self, pool: &Arc<Pool>) -> Result<(), Status> {
         let number = pool.job.number;
         let now = self.now();
         let wanted = self.change(pool, move |state| {

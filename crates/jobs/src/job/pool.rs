@@ -1,7 +1,7 @@
 //! A pool is an array of workers, which take calls from a [queue](crate::calls). The queue says how many should run.
 //! However a worker exits, it can start again, and no task has a result until the pool is closed.
 
-use super::Job;
+use super::{Job, PoolClosure};
 use crate::{
     attempt::Attempt,
     backoff,
@@ -85,8 +85,14 @@ impl Job {
 
     /// Returns whether the demand has changed.
     pub(crate) fn set_demand(&mut self, demand: Demand) -> bool {
-        let before = self.controller.pool.demand.replace(demand);
-        before != self.controller.pool.demand
+        if self.controller.pool.demand.as_ref() == Some(&demand) {
+            return false;
+        }
+        if let Demand::Closed { problem } = &demand {
+            self.header_mut().pool_closure = Some(PoolClosure { problem: problem.clone() });
+        }
+        self.controller.pool.demand = Some(demand);
+        true
     }
 
     pub(crate) fn take_workers(&mut self, exit_code: fn(&Self, &Attempt) -> u32) -> Workers {
@@ -134,10 +140,11 @@ pub(crate) fn settle(job: &mut Job, now: Now, position: usize, attempt: &Attempt
 
 /// Gives the tasks of a closed pool their results, once its workers have exited.
 pub(crate) fn finish_if_closed(job: &mut Job) {
-    let Some(Demand::Closed { problem }) = job.controller.pool.demand.clone() else { return };
+    let Some(PoolClosure { problem }) = job.header().pool_closure.clone() else { return };
     if job.tasks.count_active() > 0 {
         return;
     }
+    job.header_mut().pool_closure = None;
     let used = job.header().used_workers.max(1);
     for position in 0..job.tasks.count() {
         match &problem {

@@ -42,6 +42,12 @@ pub enum Status {
     Finished(Box<JobResult>),
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolClosure {
+    /// With one, the job fails.
+    pub problem: Option<String>,
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Header {
@@ -89,6 +95,9 @@ pub struct Header {
     /// Of a pool: none of its later tasks has ever started.
     #[serde(skip_serializing_if = "is_default")]
     pub used_workers: usize,
+    /// Of a closed pool whose workers have not all exited. Its executor is gone, so nobody would tell the next leader.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pool_closure: Option<PoolClosure>,
     /// As in `JobRecord`.
     pub memory_kills: u32,
     /// Its specification was deleted to make space.
