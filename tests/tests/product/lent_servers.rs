@@ -15,6 +15,7 @@ mod images;
 mod incomplete;
 mod interactive;
 mod interruptions;
+mod late_success;
 mod lending_hours;
 mod mounts;
 mod notebook;

@@ -52,7 +52,11 @@ fn tasks_of(job: &Job, name: &str, handle: Option<TaskHandle>, is_new: bool) -> 
 /// has made it, the registry is an older copy, or its node was taken for lost.
 fn may_adopt(job: &Job, position: usize, handle: TaskHandle) -> bool {
     let is_newest = match job.tasks.get(position).phase {
-        Phase::Waiting => true,
+        // A later attempt that was interrupted may have overwritten what this one has written to a shared directory.
+        Phase::Waiting => {
+            let task_id = job.spec().task_id(position);
+            job.attempts.of_task(&task_id).all(|attempt| attempt.handle <= Some(handle))
+        }
         Phase::Launched { handle: own, .. } => own < handle,
         Phase::Expected { .. } | Phase::Finished(_) => false,
     };
