@@ -11,7 +11,10 @@ use headroom_server::{
 use keys::Keys;
 use rusty_s3::{
     S3Action, UrlStyle,
-    actions::{CompleteMultipartUploadResponse, CreateMultipartUpload, ListObjectsV2},
+    actions::{
+        CompleteMultipartUploadResponse, CreateMultipartUpload, ListObjectsV2,
+        ListObjectsV2Response,
+    },
 };
 use std::{fmt::Display, io, time::SystemTime};
 use ureq::{Body, http::Response};
@@ -88,8 +91,21 @@ impl Bucket {
     pub(crate) fn read(&self, name: &str) -> io::Result<Option<String>> {
         match request(|| AGENT.get(self.get_url(name)).call()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && self.lacks(name)? =>
+            {
+                Ok(None)
+            }
             answer => text(answer?).map(Some),
         }
+    }
+
+    /// Asks the listing. A server may answer 403 for a missing object, if the keys may list only a prefix of the bucket.
+    pub(crate) fn lacks(&self, name: impl Display) -> io::Result<bool> {
+        let key = self.key(name);
+        // No longer key comes before it.
+        let page = self.list_page(&key, None)?;
+        Ok(!page.contents.iter().any(|object| object.key == key))
     }
 
     /// Stores a small object, with one request.
@@ -103,19 +119,9 @@ impl Bucket {
         let mut all = Vec::new();
         let mut token = None::<String>;
         loop {
-            let keys = self.keys.current();
-            let mut list = self.bucket.list_objects_v2(Some(&keys));
-            list.with_prefix(self.url.prefix.clone());
-            if let Some(token) = token {
-                list.with_continuation_token(token);
-            }
-            let page = text(request(|| AGENT.get(Self::signed(&list)).call())?)?;
-            let page = with_aws_namespace(&page, "ListBucketResult");
-            let page = ListObjectsV2::parse_response(&page).map_err(io::Error::other)?;
+            let page = self.list_page(&self.url.prefix, token)?;
             all.extend(page.contents.into_iter().filter_map(|object| {
-                // A server may encode the slashes.
-                let key = object.key.replace("%2F", "/");
-                let id = key.strip_prefix(&self.url.prefix)?.parse().ok()?;
+                let id = object.key.strip_prefix(&self.url.prefix)?.parse().ok()?;
                 Some(StoredObject { id, bytes: object.size?, used: SystemTime::now() })
             }));
             token = page.next_continuation_token.filter(|token| !token.is_empty());
@@ -123,6 +129,23 @@ impl Bucket {
                 return Ok(all);
             }
         }
+    }
+
+    fn list_page(&self, prefix: &str, token: Option<String>) -> io::Result<ListObjectsV2Response> {
+        let keys = self.keys.current();
+        let mut list = self.bucket.list_objects_v2(Some(&keys));
+        list.with_prefix(prefix.to_owned());
+        if let Some(token) = token {
+            list.with_continuation_token(token);
+        }
+        let page = text(request(|| AGENT.get(Self::signed(&list)).call())?)?;
+        let page = with_aws_namespace(&page, "ListBucketResult");
+        let mut page = ListObjectsV2::parse_response(&page).map_err(io::Error::other)?;
+        for object in &mut page.contents {
+            // A server may encode the slashes.
+            object.key = object.key.replace("%2F", "/");
+        }
+        Ok(page)
     }
 
     pub(crate) fn remove(&self, name: impl Display) -> io::Result<()> {

@@ -66,6 +66,7 @@ fn checked(answer: Result<Response<Body>, ureq::Error>) -> io::Result<Response<B
         .map_or("", |(code, _)| code);
     let kind = match (status.as_u16(), code) {
         (_, "NoSuchKey") => io::ErrorKind::NotFound,
+        (403, _) => io::ErrorKind::PermissionDenied,
         (408 | 429 | 500 | 502..=504, _) | (_, "RequestTimeout") => TRANSIENT,
         _ => io::ErrorKind::Other,
     };
@@ -83,7 +84,8 @@ pub(crate) fn retry_pause(error: &io::Error, retries: usize) -> Option<Duration>
 /// Makes a request, and repeats it a few times if the server is busy or the connection breaks.
 ///
 /// # Errors
-/// The request has failed, or the server has refused it. The kind is `NotFound` if it lacks the file.
+/// The request has failed, or the server has refused it. The kind is `NotFound` if it says that it lacks the file,
+/// and `PermissionDenied` for a 403.
 pub fn request(
     send: impl Fn() -> Result<Response<Body>, ureq::Error>,
 ) -> io::Result<Response<Body>> {

@@ -67,11 +67,26 @@ impl FileStore {
         }
     }
 
+    /// Whether the file should be in the bucket, and is not.
+    async fn bucket_lacks(&self, id: &ObjectId) -> Result<bool, Status> {
+        if self.index().medium(id) != Some(Medium::Bucket) {
+            return Ok(false);
+        }
+        let id = id.clone();
+        self.with_bucket(move |bucket| bucket.lacks(id)).await
+    }
+
     async fn next(&self, id: &ObjectId, chunks: &mut Chunks) -> Result<Option<Vec<u8>>, Status> {
         match chunks.next().await {
             Ok(chunk) => Ok(chunk),
             Err(StoreError::Checksum) => Err(self.note_damaged(id).await),
             Err(StoreError::Read(error)) if error.kind() == io::ErrorKind::NotFound => {
+                Err(self.note_lost(id).await)
+            }
+            Err(StoreError::Read(error))
+                if error.kind() == io::ErrorKind::PermissionDenied
+                    && self.bucket_lacks(id).await? =>
+            {
                 Err(self.note_lost(id).await)
             }
             Err(error) => {

@@ -1,6 +1,6 @@
 //! An S3 server that is far away or busy, and keys that expire.
 
-use super::{S3_PORT, await_metric, store_result, use_bucket, with_seaweedfs};
+use super::{S3_PORT, await_metric, bucket_for_curl, store_result, use_bucket, with_seaweedfs};
 use headroom_tests::{LONG, ReferenceCluster, Started};
 use std::time::Instant;
 
@@ -47,6 +47,26 @@ fn s3_requests_are_repeated_singly_and_keys_are_read_again() {
     cluster.start_allocator();
     await_metric(&cluster, "store_ok 0.0");
     cluster.operator().out("sed -i s/=expired/=secret/ keys");
+    await_metric(&cluster, "store_ok 1.0");
+}
+
+#[test]
+#[ignore = "cargo xtask test s3"]
+fn s3_may_answer_403_for_a_missing_key() {
+    let mut cluster = with_seaweedfs();
+    let _server = use_bucket(&mut cluster);
+    cluster.allocator_settings = cluster.allocator_settings.replace("jobs/headroom", "jobs/new");
+    let _proxy = use_proxy(&mut cluster, "0 secretive");
+    store_result(&cluster, "first");
+
+    cluster.operator().out("headroom drain node1 --wait; headroom drain node2 --wait");
+    (0..2).for_each(|node| cluster.destroy(node));
+    cluster.login.shell("root").out(&format!(
+        "for key in $(grep -oE '/new/[0-9a-f]{{16}}-[0-9a-f]{{64}}' requests.log); do curl -sf -X DELETE {}$key; done",
+        bucket_for_curl(&cluster)
+    ));
+    assert_ne!(cluster.laptop.shell("ann").run("headroom job fetch first").code, 0);
+    cluster.operator().until("headroom status | grep 'the store has lost'");
     await_metric(&cluster, "store_ok 1.0");
 }
 

@@ -1,6 +1,8 @@
 """A proxy before an S3 server. It logs each request to requests.log, delays it, and with `flaky` refuses every other try.
 
-Usage: s3_proxy.py ADDRESS PORT SERVER_PORT DELAY_MS [flaky]
+With `secretive` it answers 403 for a missing key, as servers do for keys that may not list the whole bucket.
+
+Usage: s3_proxy.py ADDRESS PORT SERVER_PORT DELAY_MS [flaky] [secretive]
 """
 
 import asyncio
@@ -11,11 +13,16 @@ import sys
 ADDRESS = sys.argv[1]
 PORT, SERVER_PORT, DELAY_MS = map(int, sys.argv[2:5])
 IS_FLAKY = "flaky" in sys.argv[5:]
+IS_SECRETIVE = "secretive" in sys.argv[5:]
 tries: collections.Counter[str] = collections.Counter()
 
 
 async def copy_answers(server: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
     while data := await server.read(1 << 16):
+        if IS_SECRETIVE:
+            # The body keeps the length that its header has announced.
+            data = data.replace(b"HTTP/1.1 404 Not Found", b"HTTP/1.1 403 Forbidden")
+            data = data.replace(b"NoSuchKey", b"Forbidden")
         client.write(data)
         await client.drain()
     client.close()
