@@ -27,10 +27,13 @@ configure() {
     site core-site.xml fs.defaultFS=hdfs://allocator:8020 hadoop.tmp.dir=$team/tmp \
         net.topology.script.file.name=$team/topology.sh
     site hdfs-site.xml dfs.replication=1 dfs.permissions.enabled=false dfs.namenode.safemode.extension=0
+    # The masters' share is counted on the team's own nodes, and an unmanaged master takes from it too.
     site yarn-site.xml yarn.resourcemanager.hostname=allocator yarn.resourcemanager.connect.retry-interval.ms=1000 \
         yarn.application.classpath="\$HADOOP_CONF_DIR,$jars" yarn.scheduler.minimum-allocation-mb=512 \
         yarn.scheduler.capacity.root.queues=default yarn.scheduler.capacity.root.default.capacity=100 \
-        yarn.scheduler.capacity.maximum-am-resource-percent=1 yarn.client.nodemanager-connect.max-wait-ms=20000 \
+        yarn.scheduler.capacity.maximum-am-resource-percent=2 yarn.client.nodemanager-connect.max-wait-ms=20000 \
+        yarn.node-labels.enabled=true yarn.node-labels.configuration-type=distributed \
+        yarn.node-labels.fs-store.root-dir=file://$team/labels \
         yarn.nodemanager.address=0.0.0.0:8041 yarn.nodemanager.aux-services=mapreduce_shuffle \
         yarn.nodemanager.local-dirs=$team/local yarn.nodemanager.log-dirs=$team/logs \
         yarn.nodemanager.recovery.dir=$team/recovery yarn.nodemanager.health-checker.script.path=$team/health.sh \
@@ -56,7 +59,7 @@ hadoop() {
 namenode() { hadoop hdfs.server.namenode.NameNode "$@"; }
 datanode() { hadoop hdfs.server.datanode.DataNode; }
 resourcemanager() { hadoop yarn.server.resourcemanager.ResourceManager "$@"; }
-nodemanager() { hadoop yarn.server.nodemanager.NodeManager; }
+nodemanager() { hadoop yarn.server.nodemanager.NodeManager "$@"; }
 rmadmin() { hadoop yarn.client.cli.RMAdminCLI "$@"; }
 dfs() { hadoop fs.FsShell "$@"; }
 example() { hadoop examples.ExampleDriver "$@"; }

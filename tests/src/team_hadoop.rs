@@ -50,14 +50,21 @@ impl<'a> TeamHadoop<'a> {
         Self { cluster, daemons: BTreeMap::new() }
     }
 
-    /// With a NameNode, a DataNode and a ResourceManager, and without a NodeManager.
+    /// With a NameNode, a DataNode and a ResourceManager, and a NodeManager that has capacity only for one master.
     #[must_use]
     pub fn start(cluster: &'a ReferenceCluster, properties: &str) -> Self {
         let mut team = Self::configure(cluster, properties);
         team.start_daemon("resourcemanager");
         team.start_hdfs();
-        team.wait_for_manager();
+        team.add_lent_label();
+        team.start_daemon("nodemanager -D yarn.nodemanager.resource.memory-mb=512");
         team
+    }
+
+    /// Waits for a ResourceManager, and gives it the node label that `headroom yarn up --join` needs.
+    pub fn add_lent_label(&self) {
+        self.wait_for_manager();
+        self.admin("rmadmin -addToClusterNodeLabels 'lent(exclusive=false)'");
     }
 
     /// Returns when HDFS can store files.
@@ -118,13 +125,19 @@ impl<'a> TeamHadoop<'a> {
 
     /// Submits an application that has no containers and does not finish, as a team always has some.
     pub fn submit_endless_application(&self) {
-        self.admin(
-            r#"api=allocator:8088/ws/v1/cluster
-            post() { curl -sf -H Content-Type:application/json -d "$2" "$api/$1?user.name=eve"; }
-            id=$(post apps/new-application '' | grep -o 'application_[0-9_]*')
-            post apps '{"application-id": "'$id'", "unmanaged-AM": true, "am-container-spec": {},
-                "resource": {"memory": 0, "vCores": 0}}'"#,
+        self.submit(
+            r#""unmanaged-AM": true, "am-container-spec": {}, "resource": {"memory": 0, "vCores": 0}"#,
         );
+    }
+
+    /// Submits an application with these fields of YARN's REST API.
+    pub fn submit(&self, fields: &str) {
+        self.admin(&format!(
+            r#"api=allocator:8088/ws/v1/cluster
+            post() {{ curl -sf -H Content-Type:application/json -d "$2" "$api/$1?user.name=eve"; }}
+            id=$(post apps/new-application '' | grep -o 'application_[0-9_]*')
+            post apps '{{"application-id": "'$id'", {fields}}}'"#
+        ));
     }
 
     /// Starts `headroom yarn up --join` with these further flags on `login`.

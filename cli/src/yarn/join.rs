@@ -81,6 +81,7 @@ impl Store for Software<'_> {
             }
         };
         let archives = store(&self.archives, self.client).await?;
+        let mut software: Vec<_> = archives.iter().map(|uri| uri.value.clone()).collect();
         let unpacked = |uri| Uri { extract: Some(true), executable: false, ..uri };
         let mut uris: Vec<_> = archives.into_iter().map(unpacked).collect();
         uris.extend(store(slice::from_ref(configuration), self.client).await?);
@@ -92,6 +93,7 @@ impl Store for Software<'_> {
         {
             image.reference = stored.value;
         }
-        Ok(NodeFiles { image, uris })
+        software.extend(image.iter().map(|image| image.reference.clone()));
+        Ok(NodeFiles { image, uris, software })
     }
 }

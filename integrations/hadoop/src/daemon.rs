@@ -1,5 +1,6 @@
 //! The tasks: one ResourceManager, and NodeManagers.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::{Ipv4Addr, TcpStream};
 use std::ops::Range;
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub(crate) enum Daemon {
     Joined(NodePorts),
 }
 
-/// Two random ports tell a NodeManager from all others of a team, whichever name Hadoop finds for its host.
+/// Two ports tell a NodeManager from all others of a team, whichever name Hadoop finds for its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NodePorts {
     pub(crate) rpc: u16,
@@ -44,9 +45,17 @@ pub(crate) struct NodePorts {
 }
 
 impl NodePorts {
-    /// If one is taken, the NodeManager fails, and the next one has others.
-    pub(crate) fn random() -> Self {
-        NodePorts { rpc: random_port(JOINED_PORTS), web: random_port(JOINED_PORTS) }
+    /// The ResourceManager keeps an entry for each host and RPC port for ever, so the same `seed` leads to the same RPC
+    /// port, unless one of `taken` has it. `skipped`: so many others are passed over.
+    pub(crate) fn choose(seed: &impl Hash, taken: &[Daemon], skipped: usize) -> Self {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(seed);
+        let first = JOINED_PORTS.start + (hash % JOINED_PORTS.len() as u64) as u16;
+        let is_taken = |port: &u16| {
+            taken.iter().any(|daemon| matches!(daemon, Daemon::Joined(ports) if ports.rpc == *port))
+        };
+        let candidates = (first..JOINED_PORTS.end).chain(JOINED_PORTS.start..first);
+        let rpc = candidates.filter(|port| !is_taken(port)).nth(skipped).unwrap_or(first);
+        NodePorts { rpc, web: random_port(JOINED_PORTS) }
     }
 }
 
@@ -182,9 +191,8 @@ mod tests {
     #[test]
     fn a_task_is_known_by_its_name() {
         let size = Size { cpus: 1.0, memory_mib: 2048 };
-        for daemon in
-            [Daemon::Manager, Daemon::Node(node_port(&[])), Daemon::Joined(NodePorts::random())]
-        {
+        let ports = NodePorts::choose(&"a", &[], 0);
+        for daemon in [Daemon::Manager, Daemon::Node(node_port(&[])), Daemon::Joined(ports)] {
             let task = daemon.task_with(String::new(), &[], "a", size);
             assert_eq!(Daemon::of(&task.task_id), Some(daemon));
         }
@@ -202,6 +210,14 @@ mod tests {
         let ours = Daemon::Joined(NodePorts { rpc: 10_001, web: 10_002 });
         assert!(ours.is(&listed("a:10002")));
         assert!(!ours.is(&listed("a:8042")));
+    }
+
+    #[test]
+    fn a_node_s_next_node_manager_has_the_port_of_the_last_one() {
+        let first = NodePorts::choose(&"node", &[], 0);
+        assert_eq!(NodePorts::choose(&"node", &[], 0).rpc, first.rpc);
+        assert_ne!(NodePorts::choose(&"node", &[Daemon::Joined(first)], 0).rpc, first.rpc);
+        assert_ne!(NodePorts::choose(&"node", &[], 1).rpc, first.rpc);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use headroom_client::ClientError;
 
+use crate::joined::{LABEL, LabelStep};
 use crate::team::TeamError;
 use crate::versions::{HADOOP, JAVA};
 
@@ -23,6 +24,19 @@ pub enum YarnError {
          nodes, and read what your containers keep there"
     )]
     Unauthenticated,
+    #[error(
+        "this YARN could start application masters on lent nodes, where a preemption can fail their applications"
+    )]
+    MastersOnLentNodes { steps: Vec<LabelStep> },
+    #[error(
+        "the ResourceManager has not accepted the node label {LABEL} of {node_id}, so it could start application masters there"
+    )]
+    Unlabelled { node_id: String },
+    #[error(
+        "the NodeManagers of {} run with another image or other archives, or were started by an earlier release",
+        directory.display()
+    )]
+    OtherSoftware { directory: PathBuf },
     #[error("no active ResourceManager answers: {0}")]
     ManagerAway(String),
     #[error("the ResourceManager has been away for more than {seconds} s: {why}")]
@@ -119,6 +133,16 @@ impl YarnError {
             }
             YarnError::Unauthenticated => {
                 "add --allow-unauthenticated if only people whom you trust reach the ResourceManager and the nodes"
+            }
+            YarnError::MastersOnLentNodes { steps } => {
+                let steps: Vec<_> = steps.iter().map(|step| format!("\n  - {step}")).collect();
+                return Some(format!("have its administrator do this:{}", steps.concat()));
+            }
+            YarnError::Unlabelled { .. } => {
+                "the ResourceManager's log says why; then repeat the command"
+            }
+            YarnError::OtherSoftware { .. } => {
+                "stop them with `headroom yarn down`, and repeat the command"
             }
             YarnError::ManagerAway(_) | YarnError::ManagerStaysAway { .. } => {
                 "check that it runs and that this machine reaches it, and repeat the command"

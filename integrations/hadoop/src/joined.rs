@@ -1,6 +1,7 @@
 //! Lent NodeManagers on many nodes, which join a team's own ResourceManager. Only they are ever resized or signed off.
 
 mod failures;
+mod label;
 mod node_configuration;
 mod scaling;
 mod task;
@@ -12,8 +13,10 @@ use headroom_client::Client;
 use headroom_proto::v1::{AgentState, Offer, ReadLogRequest, TaskStatus};
 
 use self::failures::{Failures, MAX_FAILED_STARTS};
+pub(crate) use self::label::LABEL;
+pub use self::label::LabelStep;
 use crate::capacity::OVERHEAD_MIB;
-use crate::daemon::Daemon;
+use crate::daemon::{Daemon, NodePorts};
 use crate::error::YarnError;
 use crate::form::{Form, Launch};
 use crate::manager::Manager;
@@ -28,6 +31,8 @@ use crate::view::{self, Node, View};
 
 /// A NodeManager that runs for so long without being known to the ResourceManager is killed.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(180);
+/// The ResourceManager may list a NodeManager for a moment before its label.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The store keeps files that no job names for an hour. After this time they are stored again before a launch.
 const STORED_FOR: Duration = Duration::from_secs(600);
 /// The ResourceManager may list a NodeManager only after its death, so it is asked for this long.
@@ -44,6 +49,7 @@ struct History {
     has_registered: bool,
     has_timed_out: bool,
     unregistered: Spell,
+    unlabelled: Spell,
     empty: Spell,
 }
 
@@ -64,28 +70,17 @@ pub(crate) struct Joined<'a, S> {
     has_joined: bool,
 }
 
-/// What other commands need to know.
-pub(crate) fn running<S>(settings: &Settings, join: &Join<S>) -> Running {
-    let managers = join.team.managers.clone();
-    let url = managers.first().map(|it| format!("http://{}", it.web)).unwrap_or_default();
-    let team = JoinedTeam {
-        configuration: join.team.folder.clone(),
-        managers,
-        user: settings.user.clone(),
-    };
-    Running { url, team: Some(team), ..Running::default() }
-}
-
 impl<'a, S: Store> Joined<'a, S> {
-    /// Checks that the ResourceManager answers, and stores the files of the NodeManagers.
+    /// Checks that the ResourceManager would keep masters off the NodeManagers, and stores their files.
     pub(crate) async fn new(
         client: &'a Client,
         settings: &'a Settings,
         join: &'a Join<S>,
         say: &'a dyn Fn(Notice),
     ) -> Result<Self, YarnError> {
-        let manager = running(settings, join).manager();
+        let manager = Manager::of_team(join.team.managers.clone(), &settings.user);
         manager.metrics().await?;
+        label::check(&manager).await?;
         (say)(Notice::Unauthenticated { url: manager.url(), user: settings.user.clone() });
         let folder = settings.directory.node_configuration();
         node_configuration::write(&join.team, &folder)?;
@@ -108,6 +103,43 @@ impl<'a, S: Store> Joined<'a, S> {
 
     pub(crate) fn manager(&self) -> Manager {
         self.manager.clone()
+    }
+
+    /// What other commands need to know.
+    pub(crate) fn running(&self) -> Running {
+        let managers = self.join.team.managers.clone();
+        let url = managers.first().map(|it| format!("http://{}", it.web)).unwrap_or_default();
+        let team = JoinedTeam {
+            configuration: self.join.team.folder.clone(),
+            managers,
+            user: self.settings.user.clone(),
+            software: self.files.software.clone(),
+        };
+        Running { url, team: Some(team), ..Running::default() }
+    }
+
+    /// A ResourceManager may have other settings after a restart, and then takes NodeManagers without their label.
+    async fn check_label(&mut self, node: &Node) -> Result<(), YarnError> {
+        let history = self.histories.entry(node.task_id.clone()).or_default();
+        let unlabelled = node
+            .yarn
+            .as_ref()
+            .filter(|yarn| yarn.is_running() && !yarn.node_labels.iter().any(|it| it == LABEL));
+        let unlabelled_for = history.unlabelled.last(unlabelled.is_some());
+        if let Some(yarn) = unlabelled
+            && unlabelled_for > LABEL_TIMEOUT
+        {
+            label::check(&self.manager).await?;
+            return Err(YarnError::Unlabelled { node_id: yarn.id.clone() });
+        }
+        Ok(())
+    }
+
+    /// After a failed start it tries another port, because somebody else may have the usual one.
+    fn ports_on(&self, agent_id: &str, view: &View) -> NodePorts {
+        let taken: Vec<_> = view.nodes.iter().filter_map(|it| Daemon::of(&it.task_id)).collect();
+        let seed = (&self.settings.user, self.settings.directory.root(), agent_id);
+        NodePorts::choose(&seed, &taken, self.failures.count(agent_id) as usize)
     }
 
     /// Containers go on while the ResourceManager restarts, so NodeManagers stay for as long as the team's own do.
@@ -240,12 +272,14 @@ impl<S: Store> Form for Joined<'_, S> {
             // A ResourceManager that returns needs some time to hear from all NodeManagers again.
             for history in self.histories.values_mut() {
                 history.unregistered = Spell::default();
+                history.unlabelled = Spell::default();
             }
             return Ok(Vec::new());
         }
         self.sign_off_dead().await;
         let mut useless = Vec::new();
         for node in view.nodes.iter().filter(|node| !node.is_ending) {
+            self.check_label(node).await?;
             if self.is_useless(node, view).await {
                 useless.push(node.task_id.clone());
             }
@@ -276,8 +310,9 @@ impl<S: Store> Form for Joined<'_, S> {
                 Err(error) => (self.say)(Notice::Warning { message: error.to_string() }),
             }
         }
-        let task =
-            task::node_manager(&self.join.team, &self.files, &self.settings.user, offer, size);
+        let ports = self.ports_on(&offer.agent_id, view);
+        let user = &self.settings.user;
+        let task = task::node_manager(&self.join.team, &self.files, user, offer, ports, size);
         let history = History { hostname: offer.hostname.clone(), ..History::default() };
         self.histories.insert(task.task_id.clone(), history);
         Some(Launch { offer: offer.clone(), size, task })

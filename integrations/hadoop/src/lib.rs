@@ -34,6 +34,7 @@ mod view;
 
 pub use directory::Directory;
 pub use error::YarnError;
+pub use joined::LabelStep;
 pub use notice::Notice;
 pub use running::{JoinedTeam, Running};
 pub use settings::{Join, Machine, NodeFiles, Settings, Store};

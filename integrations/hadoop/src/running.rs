@@ -32,6 +32,9 @@ pub struct JoinedTeam {
     pub managers: Vec<ManagerAddress>,
     /// The user of the NodeManagers.
     pub user: String,
+    /// As in `NodeFiles`.
+    #[serde(default)]
+    pub software: Vec<String>,
 }
 
 impl Running {
@@ -40,6 +43,10 @@ impl Running {
             Some(team) => Manager::of_team(team.managers.clone(), &team.user),
             None => Manager::new(&self.url),
         }
+    }
+
+    pub(crate) fn software(&self) -> Option<&[String]> {
+        self.team.as_ref().map(|team| team.software.as_slice())
     }
 
     /// The command that runs a jar with this YARN, as `hadoop jar` does.

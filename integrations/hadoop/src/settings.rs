@@ -56,4 +56,6 @@ pub trait Store {
 pub struct NodeFiles {
     pub image: Option<SandboxImage>,
     pub uris: Vec<Uri>,
+    /// Names the image, and the contents of the archives.
+    pub software: Vec<String>,
 }

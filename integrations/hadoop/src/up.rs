@@ -4,13 +4,14 @@ use headroom_client::Client;
 
 use crate::directory::Directory;
 use crate::error::YarnError;
-use crate::joined::{self, Joined};
+use crate::joined::Joined;
 use crate::notice::Notice;
 use crate::one_machine::{self, OneMachine};
 use crate::running::Running;
 use crate::scheduler::{Scheduler, is_known};
 use crate::settings::{Join, Machine, Settings, Store};
 use crate::status::down;
+use crate::view::is_live;
 
 /// Manages a YARN on this machine until it is ended. If this future is dropped, YARN runs on.
 ///
@@ -53,15 +54,22 @@ pub async fn join(
 ) -> Result<(), YarnError> {
     let directory = &settings.directory;
     let _lock = directory.lock()?;
-    let mut running = joined::running(settings, join);
-    if let Some(former) = former(client, directory).await? {
-        if former.team.as_ref().is_none_or(|team| team.managers != join.team.managers) {
-            return Err(another_runs(directory, &former));
+    let former = former(client, directory).await?;
+    if let Some(former) = &former
+        && former.team.as_ref().is_none_or(|team| team.managers != join.team.managers)
+    {
+        return Err(another_runs(directory, former));
+    }
+    let form = Joined::new(client, settings, join, say).await?;
+    let mut running = form.running();
+    if let Some(former) = former {
+        // Otherwise the containers of one application would run different programs.
+        if former.software() != running.software() && has_tasks(client, &former).await? {
+            return Err(YarnError::OtherSoftware { directory: directory.root().into() });
         }
         running.framework_id = former.framework_id;
         directory.save(&running)?;
     }
-    let form = Joined::new(client, settings, join, say).await?;
     let manager = form.manager();
     let mut scheduler = Scheduler::new(client, settings, form, manager, running, say);
     let ended = scheduler.run().await;
@@ -72,6 +80,11 @@ pub async fn join(
         say(Notice::Warning { message: error.to_string() });
     }
     ended
+}
+
+async fn has_tasks(client: &Client, running: &Running) -> Result<bool, YarnError> {
+    let tasks = client.cluster(false).await?.tasks;
+    Ok(tasks.iter().any(|task| task.framework_id == running.framework_id && is_live(task.state())))
 }
 
 fn another_runs(directory: &Directory, running: &Running) -> YarnError {

@@ -68,9 +68,10 @@ fn of(cluster: &Cluster, framework_id: &str, metrics: Option<Metrics>, yarn: &[Y
     let find = |daemon: Daemon| yarn.iter().find(|listed| daemon.is(listed)).cloned();
     let others = yarn.iter().filter(|listed| !nodes.iter().any(|(daemon, _)| daemon.is(listed)));
     let running = others.clone().filter(|listed| listed.is_running());
+    let ours = yarn.iter().filter(|listed| nodes.iter().any(|(daemon, _)| daemon.is(listed)));
     View {
         has_manager: !managers.is_empty(),
-        metrics,
+        metrics: metrics.map(|metrics| ours.fold(metrics, Metrics::with)),
         nodes: nodes.iter().map(|(daemon, task)| node(task, find(*daemon))).collect(),
         dead: others.filter(|listed| !listed.is_gone()).filter_map(YarnNode::port).collect(),
         largest_other_mib: running.map(|listed| listed.capacity().memory_mib).max().unwrap_or(0),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use super::label;
 use crate::configuration::{self, NODE_MANAGER};
 use crate::error::YarnError;
 use crate::site::Site;
@@ -10,7 +11,7 @@ use crate::team::{SERVICES, SHUFFLE, Team, YARN_SITE};
 
 pub(super) const START_SCRIPT: &str = "start.sh";
 /// The beginnings of properties that name addresses, directories, programs and devices of a server.
-const OF_THE_SERVER: [&str; 21] = [
+const OF_THE_SERVER: [&str; 22] = [
     "dfs.client.read.shortcircuit",
     "dfs.domain.socket.path",
     "hadoop.tmp.dir",
@@ -27,15 +28,15 @@ const OF_THE_SERVER: [&str; 21] = [
     "yarn.nodemanager.local-dirs",
     "yarn.nodemanager.localizer.address",
     "yarn.nodemanager.log-dirs",
+    "yarn.nodemanager.node-labels.provider",
     "yarn.nodemanager.numa-awareness.",
     "yarn.nodemanager.recovery.",
     "yarn.nodemanager.resource",
     "yarn.nodemanager.runtime.linux.",
     "yarn.nodemanager.webapp.address",
 ];
-/// Each runs a program of the server if it is `script`.
-const PROVIDERS: [&str; 2] =
-    ["yarn.nodemanager.node-labels.provider", "yarn.nodemanager.node-attributes.provider"];
+/// It runs a program of the server if it is `script`.
+const ATTRIBUTES_PROVIDER: &str = "yarn.nodemanager.node-attributes.provider";
 /// With these, each container starts with GNU's `find`. In an image without that, the team's applications would fail.
 const NO_DEBUG_INFO: [(&str, &str); 2] = [
     ("yarn.nodemanager.log-container-debug-info.enabled", "false"),
@@ -80,12 +81,13 @@ pub(super) fn write(team: &Team, folder: &Path) -> Result<(), YarnError> {
 
 /// `all`: the properties of all the team's files.
 fn for_lent_node(name: &str, file: &Site, all: &Site) -> Site {
-    let own = Site::from_iter(NODE_MANAGER.into_iter().chain(NO_DEBUG_INFO));
+    let own = NODE_MANAGER.into_iter().chain(NO_DEBUG_INFO).chain(label::NODE_MANAGER_PROPERTIES);
+    let own = Site::from_iter(own);
     let mut site = file.clone();
     site.bind_environment();
     site.retain(|name| {
         let is_of_the_server = OF_THE_SERVER.iter().any(|start| name.starts_with(start));
-        let is_script = PROVIDERS.contains(&name) && all.is(name, "script");
+        let is_script = name == ATTRIBUTES_PROVIDER && all.is(name, "script");
         let is_replaced = [WHITELIST, SERVICES].contains(&name) || own.get(name).is_some();
         !is_of_the_server && !is_script && !is_replaced
     });
@@ -127,7 +129,8 @@ mod tests {
             ("yarn.resourcemanager.hostname", "rm"),
             ("yarn.nodemanager.recovery.enabled", "true"),
             ("yarn.nodemanager.resource-plugins", "yarn.io/gpu"),
-            ("yarn.nodemanager.node-labels.provider", "config"),
+            ("yarn.nodemanager.node-labels.provider", "script"),
+            ("yarn.nodemanager.node-labels.provider.configured-node-partition", "core"),
             ("yarn.nodemanager.node-attributes.provider", "script"),
             ("yarn.nodemanager.vmem-check-enabled", "true"),
             (WHITELIST, "SPARK_HOME,JAVA_HOME"),
@@ -135,6 +138,7 @@ mod tests {
         let site = for_lent_node(YARN_SITE, &team, &team);
         assert!(site.is("yarn.resourcemanager.hostname", "rm"));
         assert!(site.is("yarn.nodemanager.node-labels.provider", "config"));
+        assert!(site.is("yarn.nodemanager.node-labels.provider.configured-node-partition", "lent"));
         assert!(site.is("yarn.nodemanager.vmem-check-enabled", "false"));
         for name in ["recovery.enabled", "resource-plugins", "node-attributes.provider"] {
             assert_eq!(site.get(&format!("yarn.nodemanager.{name}")), None);

@@ -23,9 +23,9 @@ pub(super) fn node_manager(
     files: &NodeFiles,
     user: &str,
     offer: &Offer,
+    ports: NodePorts,
     size: Size,
 ) -> TaskInfo {
-    let ports = NodePorts::random();
     // A node's own name often leads to loopback there, and nowhere elsewhere.
     let host = if offer.address.is_empty() { &offer.hostname } else { &offer.address };
     let shell = format!(

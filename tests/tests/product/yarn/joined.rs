@@ -108,10 +108,11 @@ fn terasort_is_valid_although_a_node_is_preempted() {
     let generated =
         team.run_example("bob", "teragen -Dmapreduce.job.ubertask.enable=true 200000 /in");
 
-    // The first NodeManager has capacity for the master and two of the ten maps.
+    // The first NodeManager has capacity for three of the ten maps. The master is on the team's.
     let sort = team.start_example(
         "bob",
-        "terasort -Dmapreduce.job.reduces=2 -Dmapreduce.input.fileinputformat.split.maxsize=2000000 /in /out",
+        "terasort -Dmapreduce.am.max-attempts=1 -Dmapreduce.job.reduces=2 \
+         -Dmapreduce.input.fileinputformat.split.maxsize=2000000 /in /out",
     );
     let victim = wait_for("a second node runs containers", || {
         lent_nodes(&cluster)
@@ -130,7 +131,7 @@ fn terasort_is_valid_although_a_node_is_preempted() {
         .filter(|line| line.contains("Assigned container") && line.contains("_0002_"));
     let hosts: BTreeSet<_> =
         assigned.filter_map(|line| line.split_once("on host ")?.1.split(':').next()).collect();
-    assert_eq!(hosts, BTreeSet::from([&*host_in_yarn(&cluster, "node1"), "node2"]));
+    assert_eq!(hosts, BTreeSet::from(["allocator", &*host_in_yarn(&cluster, "node1"), "node2"]));
     assert!(
         up.out().contains(&format!("{} has ended: preempted", text(&victim["task_id"]))),
         "{}",
@@ -177,6 +178,7 @@ fn a_team_s_yarn_outlives_the_lent_node_managers() {
         &["allocator:8188 (it is a standby)"],
     );
     team.admin("rmadmin -transitionToActive b");
+    team.add_lent_label();
     team.start_daemon("nodemanager");
     wait_until("the team's NodeManager runs", || state_of(&team, "allocator:8041").is_some());
 
@@ -207,7 +209,8 @@ fn a_team_s_yarn_outlives_the_lent_node_managers() {
     assert_eq!(state_of(&team, &node_id(&cluster, first)).as_deref(), Some("RUNNING"));
     let mut up = team.join("ann", &flags);
     up.wait_for_output(&format!("signed off {}", node_id(&cluster, first)), LONG);
-    assert_eq!(state_of(&team, &node_id(&cluster, first)).as_deref(), Some("SHUTDOWN"));
+    // On the same node, the new one has the same ID.
+    assert_eq!(team.get("metrics")["clusterMetrics"]["activeNodes"], 2);
 
     let second = lent_nodes(&cluster).remove(0);
     team.admin("rmadmin -transitionToStandby b");
@@ -263,7 +266,7 @@ fn what_keeps_node_managers_from_working_is_named() {
     assert_fails(&cluster, up, &["no active ResourceManager answers: allocator:8088", "refused"]);
 
     team.start_daemon("resourcemanager");
-    team.wait_for_manager();
+    team.add_lent_label();
     for (flags, words) in [
         (format!("--image {PRIVATE_REGISTRY}/no-java"), "there is no Java"),
         (format!("--image {PRIVATE_REGISTRY}/no-hadoop"), "there is no Hadoop"),
@@ -304,6 +307,59 @@ fn what_keeps_node_managers_from_working_is_named() {
     let up = team.join("ann", flags);
     team.kill_daemon("resourcemanager");
     assert_fails(&cluster, up, &["has been away for more than 10 s", "allocator:8088"]);
+}
+
+#[test]
+#[ignore = "cargo xtask test yarn"]
+fn no_application_master_runs_on_a_lent_node() {
+    const WITHOUT_LABELS: &str = "resourcemanager -D yarn.node-labels.enabled=false";
+    const SET_PROPERTY: &str = "set yarn.node-labels.enabled to true";
+    let (cluster, _registries) = start_cluster(&[]);
+    cluster.operator().out("headroom deactivate node1");
+    let ann = cluster.login.shell("ann");
+    let mut team = TeamHadoop::configure(&cluster, "");
+    team.start_daemon(WITHOUT_LABELS);
+    team.wait_for_manager();
+    let steps = [SET_PROPERTY, "-addToClusterNodeLabels 'lent(exclusive=false)'"];
+    assert_fails(&cluster, team.spawn_join("ann", TeamHadoop::ARCHIVES), &steps);
+    team.kill_daemon(WITHOUT_LABELS);
+    team.start_daemon("resourcemanager");
+    team.add_lent_label();
+
+    let flags = format!("{} --max-node-managers 1", TeamHadoop::ARCHIVES);
+    let up = team.join("ann", &flags);
+    team.submit(
+        r#""max-app-attempts": 1, "am-container-spec": {"commands": {"command": "sleep 1000"}},
+           "resource": {"memory": 512, "vCores": 1}"#,
+    );
+    let application = || team.get("apps")["apps"]["app"][0].clone();
+    wait_until("the scheduler passes over the lent node", || {
+        text(&application()["diagnostics"]).contains("Ignore Exclusivity")
+    });
+    team.start_daemon("nodemanager");
+    let application = || team.get("apps")["apps"]["app"][0].clone();
+    wait_until("the master runs", || application()["amHostHttpAddress"] == "allocator:8042");
+
+    up.signal(Signal::SIGINT);
+    let _ = succeeded(up);
+    ann.out("mkdir more; touch more/file");
+    let other = team.spawn_join("ann", &format!("{flags} --archive more")).done_within(LONG);
+    assert!(other.code != 0 && other.err.contains("other archives"), "{other:?}");
+    let mut up = team.join("ann", &flags);
+
+    let first = lent_nodes(&cluster).remove(0);
+    let id = node_id(&cluster, &first);
+    cluster.operator().out("headroom lending off");
+    wait_until("it has left", || state_of(&team, &id).as_deref() == Some("SHUTDOWN"));
+    up.wait_for_output("waiting: ", LONG);
+    cluster.operator().out("headroom lending on");
+    wait_until("the next one has its ID", || state_of(&team, &id).as_deref() == Some("RUNNING"));
+    assert_eq!(team.nodes().len(), 2);
+    assert_eq!(application()["finalStatus"], "UNDEFINED");
+
+    team.kill_daemon("resourcemanager");
+    team.start_daemon(WITHOUT_LABELS);
+    assert_fails(&cluster, up, &[SET_PROPERTY]);
 }
 
 /// This needs no Hadoop.
