@@ -125,6 +125,14 @@ impl Submission {
         self.conf(name).or(properties.get(name).map(String::as_str))
     }
 
+    pub(super) fn setting_names<'a>(
+        &'a self,
+        properties: &'a Properties,
+    ) -> impl Iterator<Item = &'a str> {
+        let pairs = self.values(CONF).filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, _)| name.trim()).chain(properties.keys().map(String::as_str))
+    }
+
     /// Moves the lists of files that apply from `properties` to the command line, where they can be replaced.
     pub(super) fn add_files_of(&mut self, properties: &Properties) {
         for (setting, flag) in FILE_SETTINGS {

@@ -1,10 +1,10 @@
 //! Submits a job for each executor that the plug-in asks for (`ExecutorJobs.java`), with the user's sign-in.
 //!
 //! They exchange lines of JSON on standard input and output. When the driver exits, however that happens, standard
-//! input ends and the jobs are cancelled. If this process dies too, executors exit because their driver is gone, and
-//! the leases of waiting jobs expire.
+//! input ends and the jobs are cancelled, unless Spark has told their executors to exit.
+//! If this process dies too, executors exit because their driver is gone, and the leases of waiting jobs expire.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -43,7 +43,10 @@ const RESUBMIT_PAUSE: Duration = Duration::from_secs(5);
 /// How long the first executor waits before the user reads why.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an executor may take to exit by itself, before its job is cancelled.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
+/// For all executors to exit or be cancelled. The plug-in waits a little longer.
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// Time for a cancelled executor to delete its files.
 const CANCEL_GRACE_MS: u64 = 5_000;
 
@@ -60,6 +63,10 @@ enum Request {
     Kill {
         id: String,
     },
+    /// Spark has told the executor to exit.
+    Release {
+        id: String,
+    },
 }
 
 #[derive(Debug, Deserialize)]
@@ -69,6 +76,7 @@ struct Settings {
     driver: String,
     cores: u32,
     memory_mib: u64,
+    gpus: u32,
     role: String,
     is_lent: bool,
     shares_directory: bool,
@@ -131,7 +139,7 @@ async fn serve(mut requests: Receiver<Request>) -> Result<(), Failure> {
     let mut backend = Backend::new(settings).await?;
     send(&Event::Ready);
     let served = backend.serve(&mut requests).await;
-    let _ = timeout(CANCEL_TIMEOUT, backend.stop()).await;
+    let _ = timeout(STOP_TIMEOUT, backend.stop()).await;
     served
 }
 
@@ -150,7 +158,9 @@ struct Backend {
     submitted: u64,
     /// By the executor's ID.
     jobs: BTreeMap<String, JobSelector>,
-    exits: JoinSet<(String, Exit)>,
+    /// The IDs of those that are exiting by themselves.
+    released: BTreeSet<String>,
+    exits: JoinSet<(String, Result<Exit, Failure>)>,
     has_warned_of_memory: bool,
 }
 
@@ -187,6 +197,9 @@ impl Backend {
             vec![format!("--spark={}", spark.version), format!("--driver={}", settings.driver)];
         flags.extend(placement.directory.iter().map(|path| format!("--directory={path}")));
         flags.extend(settings.library_path.map(|path| format!("--library-path={path}")));
+        if settings.gpus > 0 {
+            flags.push(format!("--gpus={}", settings.gpus));
+        }
         let not_shared = placement.directory.err().flatten().map(|error| error.to_string());
         if not_shared.is_some() {
             output::note(job_plan::NOT_SHARED_NOTE);
@@ -201,6 +214,7 @@ impl Backend {
             excluded: Vec::new(),
             submitted: 0,
             jobs: BTreeMap::new(),
+            released: BTreeSet::new(),
             exits: JoinSet::new(),
             has_warned_of_memory: false,
         })
@@ -209,7 +223,13 @@ impl Backend {
     async fn serve(&mut self, requests: &mut Receiver<Request>) -> Result<(), Failure> {
         loop {
             tokio::select! {
-                Some(Ok((id, exit))) = self.exits.join_next() => self.exited(&id, &exit)?,
+                Some(Ok((id, exit))) = self.exits.join_next() => match exit {
+                    Ok(exit) => self.exited(&id, &exit)?,
+                    Err(failure) => {
+                        self.jobs.remove(&id);
+                        return Err(failure);
+                    }
+                },
                 request = requests.recv() => match request {
                     Some(Request::Launch { id, arguments, environment }) if !requests.is_closed() => {
                         let submission = self.submission(&id, arguments, environment);
@@ -220,6 +240,7 @@ impl Backend {
                             tokio::spawn(cancel(self.client.clone(), job.clone()));
                         }
                     }
+                    Some(Request::Release { id }) => self.release(id),
                     Some(_) => {}
                     None => return Ok(()),
                 },
@@ -260,7 +281,7 @@ impl Backend {
             Err(failure) => {
                 self.exits.spawn(async move {
                     sleep(RESUBMIT_PAUSE).await;
-                    (id, Exit::by_cluster(failure.to_string()))
+                    (id, Ok(Exit::by_cluster(failure.to_string())))
                 });
                 return Ok(());
             }
@@ -309,16 +330,30 @@ impl Backend {
         }
     }
 
-    /// Cancels all executors, and waits for what they have to report.
+    fn release(&mut self, id: String) {
+        let Some(job) = self.jobs.get(&id).cloned() else { return };
+        self.released.insert(id);
+        let client = self.client.clone();
+        tokio::spawn(async move {
+            sleep(EXIT_TIMEOUT).await;
+            cancel(client, job).await;
+        });
+    }
+
+    /// Cancels the executors that do not exit by themselves, and waits for what all have to report.
     async fn stop(&mut self) {
-        for job in self.jobs.values() {
-            tokio::spawn(cancel(self.client.clone(), job.clone()));
+        for (id, job) in &self.jobs {
+            if !self.released.contains(id) {
+                tokio::spawn(cancel(self.client.clone(), job.clone()));
+            }
         }
         while !self.jobs.is_empty()
             && let Some(Ok((id, exit))) = self.exits.join_next().await
         {
             self.jobs.remove(&id);
-            self.warn(&exit);
+            if let Ok(exit) = exit {
+                self.warn(&exit);
+            }
         }
     }
 
@@ -335,6 +370,7 @@ impl Backend {
     fn exited(&mut self, id: &str, exit: &Exit) -> Result<(), Failure> {
         self.warn(exit);
         self.jobs.remove(id);
+        self.released.remove(id);
         if let Cause::Setup { hostname } = &exit.cause
             && !self.excluded.contains(hostname)
         {
@@ -359,6 +395,9 @@ fn run_flags(settings: &Settings) -> Vec<String> {
         format!("--memory={}MiB", settings.memory_mib),
         format!("--role={}", settings.role),
     ];
+    if settings.gpus > 0 {
+        flags.push(format!("--gpus={}", settings.gpus));
+    }
     if settings.is_lent {
         flags.push("--revocable".to_owned());
     }

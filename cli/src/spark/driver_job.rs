@@ -20,8 +20,10 @@ pub(super) const COMMAND: &str = "spark-driver";
 /// Spark's default.
 const DEFAULT_HEAP_MIB: u64 = 1024;
 /// Beside the heap, for the JVM and for Python, as Spark's defaults on Kubernetes.
-const OVERHEAD_PERCENT: u64 = 40;
-const MIN_OVERHEAD_MIB: u64 = 384;
+const DEFAULT_OVERHEAD_FACTOR: f64 = 0.4;
+const DEFAULT_MIN_OVERHEAD_MIB: u64 = 384;
+const OVERHEAD_FACTOR: &str = "spark.driver.memoryOverheadFactor";
+const GPUS: &str = "spark.driver.resource.gpu.amount";
 /// How often `--supervise` starts the driver again after a failure. Preemptions do not count.
 const MAX_SUPERVISED_RETRIES: u32 = 3;
 
@@ -44,7 +46,7 @@ pub(super) async fn run(
     let settings_dir = spark.as_ref().map(Spark::settings_dir);
     let properties = properties::read(&submission, settings_dir.as_deref())?;
     if image.is_some() {
-        warn_of_unread_defaults(&submission);
+        refuse_unread_defaults(&submission)?;
     }
     submission.add_files_of(&properties);
     let mut flags = run_flags(&name, &submission, &properties)?;
@@ -89,14 +91,19 @@ pub(super) async fn run(
     Ok(code)
 }
 
-fn warn_of_unread_defaults(submission: &Submission) {
-    if !submission.has("--properties-file")
-        && let Some(file) = variable("SPARK_CONF_DIR").and_then(|dir| properties::defaults_in(&dir))
-    {
-        output::note(format_args!(
-            "headroom: the driver has the settings of its image; for yours, add --properties-file {}",
-            file.display()
-        ));
+/// Spark's own `spark-submit` would apply them, and settings such as the time zone change results.
+fn refuse_unread_defaults(submission: &Submission) -> Result<(), SparkError> {
+    if submission.has("--properties-file") {
+        return Ok(());
+    }
+    let (name, settings_dir) = match (variable("SPARK_CONF_DIR"), variable("SPARK_HOME")) {
+        (Some(dir), _) => ("SPARK_CONF_DIR", dir),
+        (None, Some(home)) => ("SPARK_HOME", home.join("conf")),
+        (None, None) => return Ok(()),
+    };
+    match properties::defaults_in(&settings_dir) {
+        Some(file) => Err(SparkError::UnreadDefaults { file, variable: name }),
+        None => Ok(()),
     }
 }
 
@@ -107,19 +114,21 @@ fn run_flags(
     properties: &Properties,
 ) -> Result<Vec<String>, SparkError> {
     let setting = |name| submission.setting(name, properties);
-    let size = |name, flag: Option<&str>| {
-        flag.or(setting(name)).map(|text| size_mib(name, text)).transpose()
+    let is_unknown_resource = |name: &&str| {
+        name.starts_with("spark.driver.resource.") && name.ends_with(".amount") && *name != GPUS
     };
-    let heap_mib = size("spark.driver.memory", submission.value("--driver-memory"))?;
-    let heap_mib = heap_mib.unwrap_or(DEFAULT_HEAP_MIB);
-    let overhead_mib = size("spark.driver.memoryOverhead", None)?
-        .unwrap_or((heap_mib * OVERHEAD_PERCENT / 100).max(MIN_OVERHEAD_MIB));
+    if let Some(name) = submission.setting_names(properties).find(is_unknown_resource) {
+        return Err(SparkError::UnknownResource(name.to_owned()));
+    }
     let mut flags = vec![
         format!("--name={name}"),
         format!("--cpus={}", setting("spark.driver.cores").unwrap_or("1")),
-        format!("--memory={}MiB", heap_mib + overhead_mib),
+        format!("--memory={}MiB", memory_mib(submission, properties)?),
         format!("--role={}", setting("spark.headroom.role").unwrap_or("*")),
     ];
+    if let Some(gpus) = setting(GPUS).filter(|gpus| *gpus != "0") {
+        flags.push(format!("--gpus={gpus}"));
+    }
     if setting("spark.headroom.lent") == Some("true") {
         flags.push("--revocable".to_owned());
     }
@@ -128,6 +137,27 @@ fn run_flags(
     }
     flags.extend(submission.env.iter().map(|variable| format!("--env={variable}")));
     Ok(flags)
+}
+
+/// The heap and its overhead, by Spark's formula for a driver's container.
+fn memory_mib(submission: &Submission, properties: &Properties) -> Result<u64, SparkError> {
+    let setting = |name| submission.setting(name, properties);
+    let size = |name, flag: Option<&str>| {
+        flag.or(setting(name)).map(|text| size_mib(name, text)).transpose()
+    };
+    let heap_mib = size("spark.driver.memory", submission.value("--driver-memory"))?;
+    let heap_mib = heap_mib.unwrap_or(DEFAULT_HEAP_MIB);
+    let factor = match setting(OVERHEAD_FACTOR) {
+        Some(text) => text.parse().ok().filter(|factor: &f64| *factor > 0.0).ok_or_else(|| {
+            SparkError::Factor { setting: OVERHEAD_FACTOR, value: text.to_owned() }
+        })?,
+        None => DEFAULT_OVERHEAD_FACTOR,
+    };
+    let min_overhead_mib =
+        size("spark.driver.minMemoryOverhead", None)?.unwrap_or(DEFAULT_MIN_OVERHEAD_MIB);
+    let overhead_mib = size("spark.driver.memoryOverhead", None)?
+        .unwrap_or(((heap_mib as f64 * factor) as u64).max(min_overhead_mib));
+    Ok(heap_mib.saturating_add(overhead_mib))
 }
 
 /// In the job: replaces this process by the driver. Returns only if that fails.
@@ -148,5 +178,33 @@ pub(super) fn exec(
             driver::exec(&submission, address)
         }
         Err(error) => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn flags(settings: &[&str]) -> Result<String, SparkError> {
+        let line: Vec<_> = settings.iter().map(|it| format!("--conf=spark.driver.{it}")).collect();
+        Ok(run_flags("a", &Submission::default().with(&line)?, &Properties::new())?.join(" "))
+    }
+
+    #[test]
+    fn the_job_has_the_size_that_spark_s_settings_give() {
+        for (settings, flag) in [
+            (&["memory=1000m"][..], "--memory=1400MiB"),
+            (&["memory=500m"], "--memory=884MiB"),
+            (&["memory=1000m", "memoryOverheadFactor=1.5"], "--memory=2500MiB"),
+            (&["memory=1000m", "minMemoryOverhead=1g"], "--memory=2024MiB"),
+            (&["memory=1000m", "minMemoryOverhead=1g", "memoryOverhead=100"], "--memory=1100MiB"),
+            (&["resource.gpu.amount=2"], "--gpus=2"),
+        ] {
+            assert!(flags(settings).unwrap().contains(flag), "{settings:?}");
+        }
+        for (name, value) in [("memoryOverheadFactor", "-1"), ("resource.fpga.amount", "1")] {
+            let error = flags(&[&format!("{name}={value}")]).unwrap_err();
+            assert!(error.is_usage() && error.to_string().contains(name), "{error}");
+        }
     }
 }

@@ -17,6 +17,14 @@ pub(super) enum SparkError {
     DeployMode(String),
     #[error("{setting} is {value:?}; write a size such as 512m or 4g")]
     Size { setting: &'static str, value: String },
+    #[error("{setting} is {value:?}; write a number above 0, such as 0.2")]
+    Factor { setting: &'static str, value: String },
+    #[error("{0} is set, but Headroom has no other resource for Spark than gpu; remove it")]
+    UnknownResource(String),
+    #[error(
+        "a driver in an image would not read {file}; add --properties-file {file}, or unset {variable} for the image's settings"
+    )]
+    UnreadDefaults { file: PathBuf, variable: &'static str },
     #[error(
         "{0} and {1} have the same name, and Spark keeps its files in one directory; rename one"
     )]
@@ -85,6 +93,9 @@ impl SparkError {
                 | Self::OtherMaster(_)
                 | Self::DeployMode(_)
                 | Self::Size { .. }
+                | Self::Factor { .. }
+                | Self::UnknownResource(_)
+                | Self::UnreadDefaults { .. }
                 | Self::SameName(..)
                 | Self::NoApplication
         )

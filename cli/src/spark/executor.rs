@@ -1,15 +1,16 @@
 //! Starts an executor in its job. What would keep it from working is found before Java starts, and has a clear message.
 
-use std::env;
 use std::io;
 use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
+use std::{env, fs};
 
 use clap::Args;
 use headroom_server::isolation_hint::Visibility;
+use serde_json::json;
 
 use super::driver::ADDRESS_VARIABLES;
 use super::error::SparkError;
@@ -20,6 +21,7 @@ pub(super) const COMMAND: &str = "spark-executor";
 /// The exit code if no executor of this application can work on this node: `EX_CONFIG` of sysexits.h.
 pub(super) const CANNOT_START: u8 = 78;
 const JAVA_OPTIONS: &str = "SPARK_EXECUTOR_OPTS";
+const RESOURCES_FILE: &str = "headroom-resources.json";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
@@ -35,6 +37,9 @@ pub(super) struct ExecutorArgs {
     directory: Option<PathBuf>,
     #[arg(long)]
     library_path: Option<PathBuf>,
+    /// How many GPUs the job has
+    #[arg(long, default_value_t = 0)]
+    gpus: u32,
     /// For spark-class
     #[arg(last = true)]
     arguments: Vec<String>,
@@ -64,10 +69,12 @@ fn command(args: &ExecutorArgs) -> Result<Command, SparkError> {
     };
     let mut command = spark.command("spark-class");
     command.args(&args.arguments).args(["--hostname", &address]);
-    // An image may have another release's plug-in, which would take the executor for a driver.
-    if plugin::check_installed(&spark).is_ok() {
-        command.env(JAVA_OPTIONS, plugin::java_options(JAVA_OPTIONS, "=executor")?);
+    if args.gpus > 0 {
+        command.arg("--resourcesFile").arg(write_resources(args.gpus)?);
     }
+    // Another release's plug-in may not check that the driver sees the executor's output.
+    plugin::check_installed(&spark)?;
+    command.env(JAVA_OPTIONS, plugin::java_options(JAVA_OPTIONS, "=executor")?);
     command.envs(ADDRESS_VARIABLES.map(|name| (name, &address)));
     for (name, first) in [("PYTHONPATH", &args.directory), ("LD_LIBRARY_PATH", &args.library_path)]
     {
@@ -87,6 +94,16 @@ fn command(args: &ExecutorArgs) -> Result<Command, SparkError> {
         command.current_dir(sandbox);
     }
     Ok(command)
+}
+
+/// Names the job's GPUs to Spark, which then needs no discovery script. CUDA numbers those of a task from 0.
+fn write_resources(gpus: u32) -> Result<PathBuf, SparkError> {
+    let addresses: Vec<_> = (0..gpus).map(|index| index.to_string()).collect();
+    let id = json!({ "componentName": "spark.executor", "resourceName": "gpu" });
+    let text = json!([{ "id": id, "addresses": addresses }]).to_string();
+    let path = sandbox().unwrap_or_default().join(RESOURCES_FILE);
+    fs::write(&path, text).map_err(SparkError::file("write", &path))?;
+    Ok(path)
 }
 
 /// The address from which this node reaches the driver.

@@ -12,9 +12,12 @@ use tonic::{Code, Status};
 use super::executor::CANNOT_START;
 use super::job_plan::NO_PROGRAM_HINT;
 use crate::client::Client;
+use crate::failure::Failure;
 use crate::{job_client, state};
 
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+/// In a row. One is not final, because a stream that breaks may have any code.
+const MAX_REFUSALS: u32 = 5;
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// An executor that has written so much did not fail at its start.
 const MAX_LOG_BYTES: u32 = 16 << 10;
@@ -46,25 +49,38 @@ impl Exit {
     }
 }
 
-/// Holds the job's lease until it has finished, across restarts of the allocator.
-pub(super) async fn follow(client: Client, job: JobRecord) -> Exit {
+/// Holds the job's lease until it has finished, across restarts of the allocator. Fails if that keeps refusing.
+pub(super) async fn follow(client: Client, job: JobRecord) -> Result<Exit, Failure> {
     let selector = job_client::exactly(job.number, job.submitted_ms);
+    let mut refusals = 0;
     loop {
-        match watch(&client, selector.clone()).await {
-            Ok(Some(finished)) => return describe(&client, &finished).await,
+        match watch(&client, selector.clone(), || refusals = 0).await {
+            Ok(Some(finished)) => return Ok(describe(&client, &finished).await),
+            Ok(None) => {}
             Err(status) if status.code() == Code::NotFound => {
-                return Exit::by_cluster(format!("job {} is gone", job.name));
+                return Ok(Exit::by_cluster(format!("job {} is gone", job.name)));
             }
-            // A stream that breaks may have any code.
-            Ok(None) | Err(_) => sleep(RECONNECT_PAUSE).await,
+            Err(status) => {
+                let error = client.error("cannot follow an executor", &status);
+                refusals = if error.is_temporary() { 0 } else { refusals + 1 };
+                if refusals == MAX_REFUSALS {
+                    return Err(error.into());
+                }
+            }
         }
+        sleep(RECONNECT_PAUSE).await;
     }
 }
 
-async fn watch(client: &Client, job: JobSelector) -> Result<Option<JobRecord>, Status> {
+async fn watch(
+    client: &Client,
+    job: JobSelector,
+    mut on_update: impl FnMut(),
+) -> Result<Option<JobRecord>, Status> {
     let request = GetJobRequest { job: Some(job), attach: true, with_specification: false };
     let mut updates = client.jobs().watch_job(request).await?.into_inner();
     while let Some(update) = updates.message().await? {
+        on_update();
         if let Some(job) = update.job.filter(|job| job.state().is_final()) {
             return Ok(Some(job));
         }

@@ -78,6 +78,87 @@ fn spark_shuffles_between_two_executors_of_one_node() {
     let done = SparkUser::succeeds(submit(cluster.login.shell("ann"), "shuffle.py"));
     assert!(done.out.contains("2 executors have shuffled"), "{done:?}");
     nothing_is_left(&cluster);
+    assert_eq!(executor_states(&cluster), ["finished", "finished"]);
+}
+
+fn executor_states(cluster: &ReferenceCluster) -> Vec<String> {
+    let line = "headroom ps --all | grep -e -executor | grep -oE 'running|finished|failed|killed:'";
+    cluster.login.shell("ann").out(line).lines().map(str::to_owned).collect()
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn an_executor_gets_what_spark_s_settings_ask_for_and_finishes_when_it_is_idle() {
+    let cluster = with_shared_home(1);
+    let ann = cluster.login.shell("ann");
+    ann.write_file(
+        "project/app.py",
+        "import os, pyspark, time
+def describe(_):
+    return os.environ['SPARK_EXECUTOR_OPTS']
+context = pyspark.SparkContext()
+print(context.applicationId, context.parallelize([0], 1).map(describe).first())
+while context._jsc.sc().getExecutorIds().size() > 0:
+    time.sleep(0.2)
+",
+    );
+    let settings = "-c spark.memory.offHeap.enabled=true -c spark.memory.offHeap.size=805306368 \
+        -c spark.executor.minMemoryOverhead=512 -c spark.executor.pyspark.memory=256m \
+        -c 'spark.executor.extraJavaOptions=-Did={{EXECUTOR_ID}}-{{APP_ID}}' \
+        -c spark.dynamicAllocation.enabled=true -c spark.dynamicAllocation.maxExecutors=1 \
+        -c spark.dynamicAllocation.executorIdleTimeout=5s -c spark.dynamicAllocation.shuffleTracking.enabled=true";
+    let out = SparkUser::succeeds(submit(ann, &format!("{settings} app.py"))).out;
+    let application_id = out.split(' ').next().expect("an ID");
+    assert!(out.contains(&format!("-Did=1-{application_id} ")), "{out}");
+    // With the heap, these are 512 + 768 + 512 + 256 MiB.
+    let job = ann.out("headroom inspect $(headroom ps --all | grep -o '[^ ]*-executor[^ ]*')");
+    assert!(job.contains(" 2 GiB"), "{job}");
+    nothing_is_left(&cluster);
+    assert_eq!(executor_states(&cluster), ["finished"]);
+
+    let done = SparkUser::finish(submit(ann, "-c spark.executor.resource.fpga.amount=1 app.py"));
+    assert!(done.code != 0 && done.err.contains("fpga.amount is set, but Headroom"), "{done:?}");
+    ann.fails(
+        "touch spark-defaults.conf; SPARK_CONF_DIR=~ headroom spark-submit --image spark app.py",
+        "add --properties-file /home/ann/spark-defaults.conf",
+    );
+}
+
+/// The node only counts its GPUs.
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn an_executor_holds_its_gpus_and_names_them_to_its_tasks() {
+    let cluster = Cluster::up(&Settings::quick().agent("cpus = 64.0\ngpus = 2\n"));
+    let application = cluster.workspace.write(
+        "app.py",
+        "import pyspark
+def addresses(_):
+    return sorted(pyspark.TaskContext.get().resources()['gpu'].addresses)
+print(pyspark.SparkContext().parallelize([0], 1).map(addresses).collect())
+",
+    );
+    let dir = cluster.workspace.path();
+    let mut command = cluster.command(&["spark-submit", "--num-executors", "2"]);
+    command.args(["executor", "task"].map(|it| format!("--conf=spark.{it}.resource.gpu.amount=2")));
+    command.args(SMALL.split(' ')).arg(application);
+    command.env("PATH", format!("{}:/usr/bin:/bin", Spark::find().bin().display()));
+    command.env("HOME", dir).env_remove("SPARK_HOME").current_dir(dir);
+    let done = SparkUser::succeeds(Started::new(command, dir));
+    assert!(done.out.contains("[['0', '1']]"), "{done:?}");
+    let tasks = Started::new(cluster.command(&["ps", "--all"]), dir).done().out;
+    assert_eq!(tasks.matches("finished").count(), 1, "the second one had no GPUs: {tasks}");
+}
+
+#[test]
+#[ignore = "cargo xtask test spark-submit"]
+fn an_application_fails_when_its_user_may_no_longer_follow_its_executors() {
+    let cluster = with_shared_home(1);
+    let ann = cluster.login.shell("ann");
+    let application = submit(ann, "--num-executors 1 held.py ~/project/go");
+    ann.until("rm project/go.begun");
+    cluster.operator().out("headroom revoke ann");
+    let done = SparkUser::finish(application);
+    assert!(done.code != 0 && done.err.contains("headroom: the allocator refused it"), "{done:?}");
 }
 
 /// The application `etl.py`, which waits at each step.

@@ -10,6 +10,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -25,7 +26,7 @@ final class ExecutorJobs implements Launcher {
     private static final Logger LOG = LoggerFactory.getLogger(ExecutorJobs.class);
     /** Dynamic allocation may want thousands. Further ones are submitted when these have started. */
     private static final int MAX_PENDING = 64;
-    private static final long STOP_TIMEOUT_S = 15;
+    private static final long STOP_TIMEOUT_S = 30;
 
     private final ExecutorSpec spec;
     private final Listener listener;
@@ -70,6 +71,7 @@ final class ExecutorJobs implements Launcher {
             .put("driver", spec.driverAddress())
             .put("cores", spec.cores)
             .put("memory_mib", spec.memoryMib)
+            .put("gpus", spec.gpus)
             .put("role", spec.role())
             .put("is_lent", spec.isLent())
             .put("shares_directory", spec.conf.getBoolean("spark.headroom.shareDirectory", true))
@@ -127,7 +129,7 @@ final class ExecutorJobs implements Launcher {
             ArrayNode arguments = launch.putArray("arguments");
             spec.arguments(id).forEach(arguments::add);
             ObjectNode environment = launch.putObject("environment");
-            spec.environment().forEach(environment::put);
+            spec.environment(id).forEach(environment::put);
             send(launch);
         }
     }
@@ -139,10 +141,19 @@ final class ExecutorJobs implements Launcher {
     }
 
     @Override
-    public synchronized void kill(String id) {
+    public void kill(String id) {
+        giveUp(id, "kill");
+    }
+
+    @Override
+    public void release(String id) {
+        giveUp(id, "release");
+    }
+
+    private synchronized void giveUp(String id, String request) {
         pending.remove(id);
         if (live.remove(id)) {
-            send(SchedulerApi.type("kill").put("id", id));
+            send(SchedulerApi.type(request).put("id", id));
         }
     }
 
@@ -168,13 +179,16 @@ final class ExecutorJobs implements Launcher {
     @Override
     public void stop() {
         synchronized (this) {
+            live.removeAll(pending);
+            List.copyOf(live).forEach(this::release);
             isStopped = true;
-            writer.shutdownNow();
+            writer.shutdown();
         }
         if (backend == null) {
             return;
         }
         try {
+            writer.awaitTermination(STOP_TIMEOUT_S, TimeUnit.SECONDS);
             backend.getOutputStream().close();
             backend.waitFor(STOP_TIMEOUT_S, TimeUnit.SECONDS);
         } catch (IOException error) {

@@ -7,28 +7,48 @@ import java.util.TreeMap;
 import org.apache.spark.SparkConf;
 import org.apache.spark.SparkContext;
 import org.apache.spark.scheduler.cluster.CoarseGrainedSchedulerBackend;
+import org.apache.spark.util.Utils;
 import scala.Tuple2;
 
 /** What an executor is: its resources, command and environment, from the application's settings. */
 final class ExecutorSpec {
-    private static final int OVERHEAD_MIN_MIB = 384;
+    static final String GPUS = "spark.executor.resource.gpu.amount";
+    private static final long MIB = 1 << 20;
 
     final int cores;
     final long memoryMib;
+    final int gpus;
     final SparkConf conf;
     final String user = System.getProperty("user.name");
     private final SparkContext context;
 
+    /** @throws IllegalArgumentException if the settings ask for what no executor can get */
     ExecutorSpec(SparkContext context) {
         this.context = context;
         this.conf = context.conf();
         this.cores = conf.getInt("spark.executor.cores", 1);
-        long heapMib = context.executorMemory();
-        double factor = Double.parseDouble(conf.get("spark.executor.memoryOverheadFactor", "0.1"));
-        long overheadMib = Math.max((long) (factor * heapMib), OVERHEAD_MIN_MIB);
-        this.memoryMib = heapMib
-            + conf.getSizeAsMb("spark.executor.memoryOverhead", overheadMib + "m")
-            + conf.getSizeAsMb("spark.executor.pyspark.memory", "0");
+        this.memoryMib = memoryMib(conf, context.executorMemory());
+        this.gpus = conf.getInt(GPUS, 0);
+        for (Tuple2<String, String> setting : conf.getAll()) {
+            String name = setting._1();
+            if (name.startsWith("spark.executor.resource.") && name.endsWith(".amount") && !name.equals(GPUS)) {
+                throw new IllegalArgumentException(
+                    name + " is set, but Headroom has no other resource for Spark than gpu; remove it");
+            }
+        }
+    }
+
+    /** The sum that Spark's ResourceProfile makes for YARN and Kubernetes. Its method differs between releases. */
+    private static long memoryMib(SparkConf conf, long heapMib) {
+        double factor = conf.getDouble("spark.executor.memoryOverheadFactor", 0.1);
+        long minOverheadMib = conf.getSizeAsMb("spark.executor.minMemoryOverhead", "384m");
+        long defaultOverheadMib = Math.max((long) (factor * heapMib), minOverheadMib);
+        long overheadMib = conf.getSizeAsMb("spark.executor.memoryOverhead", defaultOverheadMib + "m");
+        // Only this size is in bytes if it has no unit.
+        long offHeapMib = conf.getBoolean("spark.memory.offHeap.enabled", false)
+            ? conf.getSizeAsBytes("spark.memory.offHeap.size", "0") / MIB
+            : 0;
+        return heapMib + overheadMib + offHeapMib + conf.getSizeAsMb("spark.executor.pyspark.memory", "0");
     }
 
     String applicationName() {
@@ -63,17 +83,21 @@ final class ExecutorSpec {
             "--driver-url", "spark://" + CoarseGrainedSchedulerBackend.ENDPOINT_NAME() + "@" + driverAddress(),
             "--executor-id", id,
             "--cores", Integer.toString(cores),
-            "--app-id", context.schedulerBackend().applicationId());
+            "--app-id", applicationId());
     }
 
-    Map<String, String> environment() {
+    private String applicationId() {
+        return context.schedulerBackend().applicationId();
+    }
+
+    Map<String, String> environment(String id) {
         var variables = new TreeMap<String, String>();
         for (var all = context.executorEnvs().iterator(); all.hasNext();) {
             Tuple2<String, String> variable = all.next();
             variables.put(variable._1(), variable._2());
         }
         variables.put("SPARK_EXECUTOR_MEMORY", context.executorMemory() + "m");
-        variables.put("SPARK_USER", user);
+        variables.put("SPARK_USER", context.sparkUser());
         if (conf.contains("spark.executor.extraClassPath")) {
             variables.put("SPARK_EXECUTOR_CLASSPATH", conf.get("spark.executor.extraClassPath"));
         }
@@ -83,8 +107,12 @@ final class ExecutorSpec {
             variables.put("_SPARK_AUTH_SECRET", security.getSecretKey());
         }
         StringJoiner options = new StringJoiner(" ");
-        options.add(conf.get("spark.executor.defaultJavaOptions", ""));
-        options.add(conf.get("spark.executor.extraJavaOptions", ""));
+        if (conf.getBoolean("spark.executor.limitActiveProcessorCount.enabled", false)) {
+            options.add("-XX:ActiveProcessorCount=" + cores);
+        }
+        for (String setting : List.of("spark.executor.defaultJavaOptions", "spark.executor.extraJavaOptions")) {
+            options.add(Utils.substituteAppNExecIds(conf.get(setting, ""), applicationId(), id));
+        }
         for (Tuple2<String, String> setting : conf.getAll()) {
             if (SparkConf.isExecutorStartupConf(setting._1())) {
                 options.add("\"-D" + setting._1() + "=" + setting._2() + "\"");

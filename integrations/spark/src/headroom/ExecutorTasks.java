@@ -21,7 +21,8 @@ final class ExecutorTasks implements Launcher {
     /** Ends for which the application is not to blame. */
     private static final Set<String> INNOCENT = Set.of(
         "REASON_CONTAINER_PREEMPTED", "REASON_AGENT_DRAINING", "REASON_AGENT_REMOVED",
-        "REASON_AGENT_REMOVED_BY_OPERATOR", "REASON_INVALID_OFFERS", "REASON_RECONCILIATION");
+        "REASON_AGENT_REMOVED_BY_OPERATOR", "REASON_AGENT_RESTARTED", "REASON_AGENT_DISCONNECTED",
+        "REASON_INVALID_OFFERS", "REASON_RECONCILIATION");
 
     private final ExecutorSpec spec;
     private final Listener listener;
@@ -37,6 +38,10 @@ final class ExecutorTasks implements Launcher {
     private volatile String error;
 
     ExecutorTasks(ExecutorSpec spec, Listener listener, String addresses) {
+        if (spec.gpus > 0) {
+            throw new IllegalArgumentException(
+                ExecutorSpec.GPUS + " is set, but executors get GPUs only with `headroom spark-submit`; use that");
+        }
         this.spec = spec;
         this.listener = listener;
         this.api = new SchedulerApi(addresses, new SignIn(spec.conf), framework(), this::receive);
@@ -179,7 +184,7 @@ final class ExecutorTasks implements Launcher {
         ArrayNode arguments = command.putArray("arguments").add("spark-class");
         spec.arguments(id).forEach(arguments::add);
         arguments.add("--hostname").add(offered.offer.path("hostname").asText());
-        Map<String, String> environment = spec.environment();
+        Map<String, String> environment = spec.environment(id);
         if (spec.libraryPath() != null) {
             environment.merge("LD_LIBRARY_PATH", spec.libraryPath(), (own, extra) -> extra + ":" + own);
         }

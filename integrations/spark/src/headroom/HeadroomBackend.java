@@ -8,6 +8,7 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.spark.SparkContext;
 import org.apache.spark.resource.ResourceProfile;
 import org.apache.spark.rpc.RpcAddress;
+import org.apache.spark.scheduler.ExecutorKilled$;
 import org.apache.spark.scheduler.ExecutorProcessLost;
 import org.apache.spark.scheduler.SparkListener;
 import org.apache.spark.scheduler.SparkListenerExecutorAdded;
@@ -108,7 +109,14 @@ final class HeadroomBackend extends CoarseGrainedSchedulerBackend implements Lau
     /** Overrides Spark's method with Scala 2.12. */
     public Future<Object> doKillExecutors(scala.collection.Seq<String> ids) {
         for (var all = ids.iterator(); all.hasNext();) {
-            launcher.kill(all.next());
+            String id = all.next();
+            if (scheduler.isExecutorBusy(id)) {
+                launcher.kill(id);
+            } else {
+                // This tells it to exit, so that its job succeeds.
+                removeExecutor(id, ExecutorKilled$.MODULE$);
+                launcher.release(id);
+            }
         }
         return Future.successful(true);
     }

@@ -14,7 +14,7 @@ interface Launcher {
     /** @throws IllegalStateException if the cluster does not take the application */
     void start(int executors);
 
-    /** Kills all executors. */
+    /** Ends all executors. Spark has told those that it knows to exit. */
     void stop();
 
     /** Null if the cluster gives it none. */
@@ -27,4 +27,9 @@ interface Launcher {
     default void registered(String id) { }
 
     void kill(String id);
+
+    /** Spark has told the executor to exit. It is killed if it does not. */
+    default void release(String id) {
+        kill(id);
+    }
 }
