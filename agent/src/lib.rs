@@ -2,6 +2,13 @@
 //! lent resources when their owner needs them.
 
 #![cfg_attr(not(test), deny(unsafe_code))]
+// These macros panic if the write fails, as it does on a full disk.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
+
+// It comes first, because the other modules use its macro `log_line!`.
+#[macro_use]
+#[allow(unsafe_code, reason = "it wraps system calls")]
+pub mod sys;
 
 pub mod cgroup;
 pub mod config;
@@ -14,6 +21,4 @@ pub mod meter;
 pub mod runtime;
 pub mod sandbox;
 pub mod state;
-#[allow(unsafe_code, reason = "it wraps system calls")]
-pub mod sys;
 pub mod tasks;

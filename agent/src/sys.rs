@@ -17,6 +17,8 @@ pub mod poller;
 pub(crate) mod priority;
 pub(crate) mod reader_at;
 pub(crate) mod safe_path;
+#[macro_use]
+mod stderr;
 pub(crate) mod subnet;
 pub(crate) mod unix_socket;
 pub(crate) mod vfork;

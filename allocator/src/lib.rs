@@ -4,6 +4,8 @@
 //! the clock, the registry on disk and the thread that the core runs on. That core decides who gets which
 //! resources, and `headroom-jobs` what becomes of each job's tasks.
 #![forbid(unsafe_code)]
+// These macros panic if the write fails, as it does on a full disk.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod access;
 pub mod api;

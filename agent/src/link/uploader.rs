@@ -98,7 +98,7 @@ pub fn is_uploader() -> bool {
 pub fn run() -> ExitCode {
     let report = carry_out().and_then(|report| io::stdout().write_all(&report.encode_to_vec()));
     report
-        .inspect_err(|error| eprintln!("{error}"))
+        .inspect_err(|error| log_line!("{error}"))
         .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 

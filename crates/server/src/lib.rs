@@ -1,6 +1,8 @@
 //! What the allocator and the agent both do as daemons: they accept connections, ask who calls, refuse
 //! web pages of others, write messages, store input files, and keep a log.
 #![forbid(unsafe_code)]
+// These macros panic if the write fails, as it does on a full disk.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod callers;
 pub mod children;

@@ -72,8 +72,10 @@ fn find(
 fn ask_helper(name: &str, server: &str) -> Option<Value> {
     let mut helper = Command::new(format!("docker-credential-{name}"));
     let started = helper.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-    let unusable =
-        |error: &_| eprintln!("headroom: no login for {server}: docker-credential-{name}: {error}");
+    let unusable = |error: &_| {
+        let line = format!("headroom: no login for {server}: docker-credential-{name}: {error}\n");
+        let _ = std::io::stderr().write_all(line.as_bytes());
+    };
     let mut child = started.inspect_err(unusable).ok()?;
     let written = child.stdin.take()?.write_all(server.as_bytes());
     let output =

@@ -57,7 +57,7 @@ impl Outputs {
         let place = Layout::of_container(container).map(|layout| (layout, launch.spec.id.clone()));
         let own_dir = place.as_ref().map(|(layout, _)| open_dir(&layout.outputs()));
         let own_dir = own_dir.transpose().unwrap_or_else(|error| {
-            eprintln!("the output is only kept in the sandbox: {error}");
+            log_line!("the output is only kept in the sandbox: {error}");
             None
         });
         let files = |name: &'static str| {
@@ -104,7 +104,7 @@ impl Outputs {
 
 fn create_kept((dir, name): (Arc<OwnedFd>, String)) -> Option<Series> {
     let created = Series::create(dir, name, Access { owner: None, mode: KEPT });
-    created.inspect_err(|error| eprintln!("an output is only kept in the sandbox: {error}")).ok()
+    created.inspect_err(|error| log_line!("an output is only kept in the sandbox: {error}")).ok()
 }
 
 /// The name of an output's file in the agent's own directory.
@@ -278,7 +278,7 @@ impl Files {
             checkpoint::save_volatile(&path, &cuts).map_err(|error| error.to_string())
         });
         if let Err(error) = saved {
-            eprintln!("readers will miss output: {error}");
+            log_line!("readers will miss output: {error}");
         }
     }
 }

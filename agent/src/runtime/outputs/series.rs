@@ -88,7 +88,7 @@ impl Series {
                 self.older.push_front(mem::replace(&mut self.newest, new));
             }
             Err(error) => {
-                eprintln!("truncating {}, because no new file can be created: {error}", self.name);
+                log_line!("truncating {}, because no new file can be created: {error}", self.name);
                 self.newest.truncate();
             }
         }
@@ -104,7 +104,7 @@ impl Series {
             match renameat(&self.dir, from, &self.dir, to) {
                 // The task has removed the file.
                 Ok(()) | Err(Errno::ENOENT) => {}
-                Err(error) => eprintln!("cannot rename {from} to {to}: {error}"),
+                Err(error) => log_line!("cannot rename {from} to {to}: {error}"),
             }
         };
         for at in (1..most).rev() {

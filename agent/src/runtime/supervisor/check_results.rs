@@ -87,7 +87,7 @@ impl CheckResults {
         self.checked.is_health = is_health;
         if let Err(error) = checkpoint::save(&self.path, &self.checked) {
             // The next change is reported together with this one.
-            eprintln!("cannot write the results of checks: {error}");
+            log_line!("cannot write the results of checks: {error}");
         }
     }
 }

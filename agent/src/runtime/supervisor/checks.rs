@@ -133,7 +133,7 @@ fn step(
         CheckState::At(at) if *at <= now => match start(check) {
             Ok(check_once) => *turn = CheckState::Now(check_once),
             Err(reason) => {
-                eprintln!("cannot run a check: {reason}");
+                log_line!("cannot run a check: {reason}");
                 *turn = CheckState::At(after(now, check.interval_ms));
                 return Some(check.kind.nothing());
             }

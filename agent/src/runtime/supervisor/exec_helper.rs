@@ -244,7 +244,7 @@ fn enter(
             unsafe { libc::ioctl(libc::STDIN_FILENO, libc::TIOCSCTTY, 0) };
         }
         let failed = exec(plan);
-        eprintln!("headroom: {failed}");
+        log_line!("headroom: {failed}");
         Ok(failed.shell_code())
     })
 }
@@ -322,7 +322,7 @@ fn pack(root: &Root, path: &str) -> io::Result<u8> {
         let output: Selection = serde_json::from_reader(io::stdin().take(MAX_SELECTION_BYTES))?;
         let mut listing = Listing::of_result(root, &output)?;
         if let Some(warning) = listing.warning() {
-            eprintln!("headroom: {warning}");
+            log_line!("headroom: {warning}");
         }
         listing.strip_prefix(path.parent().unwrap_or(path));
         listing

@@ -56,7 +56,7 @@ pub(crate) fn requested_grace(dir: &Path, spec_grace_ms: u64) -> Duration {
     let request = match checkpoint::load::<KillRequest>(&dir.join(KILL_FILE)) {
         Ok(request) => request,
         Err(e) => {
-            eprintln!("{e}; using the grace period of the specification");
+            log_line!("{e}; using the grace period of the specification");
             None
         }
     };

@@ -82,7 +82,7 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
         .and_then(|()| {
             let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
             // Standard error is the sandbox's file by now.
-            let reported = |line: &str| eprintln!("{line}");
+            let reported = |line: &str| log_line!("{line}");
             fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported).map_err(
                 |error| StartFailure {
                     cause: full_disk::cause(&error),
@@ -145,7 +145,7 @@ impl TemporaryInputs {
                 (inputs::open(&layout, uri), layout.open_sandbox(&self.sandbox))
                 && let Err(error) = fetcher::remove_copies(uri, &input, &sandbox)
             {
-                eprintln!("the copy of {uri} stays in the sandbox: {error}");
+                log_line!("the copy of {uri} stays in the sandbox: {error}");
             }
         }
     }

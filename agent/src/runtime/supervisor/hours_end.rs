@@ -48,7 +48,7 @@ pub(crate) fn enforce_hours_end(dir: &Path) -> Duration {
             let why = Restriction::OutsideHours.kill_reason().unwrap_or_default();
             let kill = Kill::immediate_preemption(why);
             if let Err(error) = SupervisorHandle::open(dir).and_then(|it| it.kill_for(&kill)) {
-                eprintln!("cannot kill the task at the end of the lending hours: {error}");
+                log_line!("cannot kill the task at the end of the lending hours: {error}");
             }
         }
         _ => {}

@@ -142,7 +142,7 @@ impl Pipe {
             Ok(length) => length,
             Err(Errno::EAGAIN | Errno::EINTR) => return 0,
             Err(error) => {
-                eprintln!("lost output of the task: {error}");
+                log_line!("lost output of the task: {error}");
                 return 0;
             }
         };
@@ -153,7 +153,7 @@ impl Pipe {
         if let Err(error) = &written
             && !self.is_full
         {
-            eprintln!("lost output of the task: {error}");
+            log_line!("lost output of the task: {error}");
         }
         self.is_full = written.is_err();
         length

@@ -87,7 +87,7 @@ impl Helper {
             return Ok((child, Aborts(ours)));
         }
         if let Err(error) = self.run(plan, &its) {
-            eprintln!("headroom: cannot serve PMI: {error}");
+            log_line!("headroom: cannot serve PMI: {error}");
         }
         // SAFETY: _exit ends this process without running what belongs to the supervisor.
         unsafe { libc::_exit(1) }
@@ -194,7 +194,7 @@ async fn relay(mut program: TcpStream, address: String) {
         match TcpStream::connect((host.trim_matches(['[', ']']), port)).await {
             Ok(server) => break server,
             Err(_) if Instant::now() < deadline => sleep(CONNECT_PAUSE).await,
-            Err(error) => return eprintln!("headroom: cannot reach rank 0 at {address}: {error}"),
+            Err(error) => return log_line!("headroom: cannot reach rank 0 at {address}: {error}"),
         }
     };
     let _ = (program.set_nodelay(true), server.set_nodelay(true));

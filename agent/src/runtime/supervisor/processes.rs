@@ -112,7 +112,7 @@ impl Members {
         for group in &self.groups {
             match group.procs() {
                 Ok(procs) => pids.extend(procs),
-                Err(e) => eprintln!("cannot list the processes of the cgroup: {e}"),
+                Err(e) => log_line!("cannot list the processes of the cgroup: {e}"),
             }
         }
         pids.sort_unstable();
@@ -124,7 +124,7 @@ impl Members {
     pub(crate) fn thaw(&self) {
         for group in self.groups.iter().filter(|group| group.exists()) {
             if let Err(e) = group.thaw() {
-                eprintln!("cannot thaw the cgroup: {e}");
+                log_line!("cannot thaw the cgroup: {e}");
             }
         }
     }
@@ -147,7 +147,7 @@ impl Members {
             for group in &self.groups {
                 match Group::kill_all(group, PAUSE) {
                     Ok(()) | Err(CgroupError::NotEmpty { .. }) => {}
-                    Err(e) => eprintln!("cannot kill the cgroup: {e}"),
+                    Err(e) => log_line!("cannot kill the cgroup: {e}"),
                 }
             }
             for pid in descendants(std::process::id() as i32) {

@@ -51,7 +51,7 @@ pub unsafe fn run_spawner() -> ExitCode {
         // SAFETY: nothing is buffered. The runtime's own end would cost each supervisor page faults.
         Ok(()) => unsafe { libc::_exit(0) },
         Err(reason) => {
-            eprintln!("{reason}");
+            log_line!("{reason}");
             ExitCode::FAILURE
         }
     }
@@ -149,7 +149,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         Ok(groups) => groups,
         // Without its limits the task must not run; that is reported as its failure.
         Err(reason) => {
-            eprintln!("{reason}");
+            log_line!("{reason}");
             Default::default()
         }
     };

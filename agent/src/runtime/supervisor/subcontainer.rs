@@ -58,7 +58,7 @@ impl Listener {
         let bind = |path: &str| TaskUser::with_file_access(user, || UnixListener::bind(path));
         let socket = with_short_path(&launch.sandbox, SOCKET, bind)
             .and_then(|socket| socket.set_nonblocking(true).map(|()| socket))
-            .inspect_err(|error| eprintln!("it cannot start containers: {error}"))
+            .inspect_err(|error| log_line!("it cannot start containers: {error}"))
             .ok()?;
         let path = launch.sandbox.join(SOCKET).display().to_string();
         launch.spec.env.insert(SOCKET_VARIABLE.to_owned(), path);

@@ -474,7 +474,7 @@ impl Watch {
         } else if shares_container(&self.launch.spec.id) {
             // A batch counts as started when its time is over.
         } else if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
-            eprintln!("cannot record that the task has started: {e}");
+            log_line!("cannot record that the task has started: {e}");
         }
         if self.outcome.is_none() && !self.fetching {
             self.has_executed = true;
@@ -547,7 +547,7 @@ impl Watch {
         });
         (self.has_children, self.pmi_process) = (!left.is_empty(), None);
         if self.has_children {
-            eprintln!("processes {left:?} survive SIGKILL; trying again");
+            log_line!("processes {left:?} survive SIGKILL; trying again");
         }
     }
 

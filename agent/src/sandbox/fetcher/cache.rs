@@ -121,7 +121,7 @@ impl Cache<'_> {
     /// Files in use stay, even above the bound.
     fn room_for(&self, uri: &Uri, bytes: u64) {
         if let Err(error) = make_room(&[self.dir.to_owned()], self.bytes.saturating_sub(bytes)) {
-            eprintln!("cannot make space in the cache for {uri}: {error}");
+            log_line!("cannot make space in the cache for {uri}: {error}");
         }
     }
 }

@@ -132,11 +132,11 @@ impl CheckRunner {
         match self.daemon.exec(&self.name, command, output, timeout, group).await {
             Ok(code) => Some(CheckResult::Command(code)),
             Err(error @ DockerError::Away { .. }) => {
-                eprintln!("cannot run a check: {error}");
+                log_line!("cannot run a check: {error}");
                 None
             }
             Err(error) => {
-                eprintln!("cannot run a check: {error}");
+                log_line!("cannot run a check: {error}");
                 Some(CheckResult::Command(None))
             }
         }
@@ -155,7 +155,7 @@ impl CheckRunner {
             let _ = match entered.transpose() {
                 Ok(_) => found.send(run_check(&kind, timeout)),
                 Err(error) => {
-                    eprintln!("cannot run a check: cannot enter the network: {error}");
+                    log_line!("cannot run a check: cannot enter the network: {error}");
                     found.send(nothing)
                 }
             };

@@ -107,7 +107,7 @@ impl Daemon {
         let options = CreateContainerOptions { name: Some(name.into()), ..Default::default() };
         let request = self.slow.create_container(Some(options), body);
         let made = self.slowly("create the container", request).await?;
-        made.warnings.iter().for_each(|warning| eprintln!("Docker warns: {warning}"));
+        made.warnings.iter().for_each(|warning| log_line!("Docker warns: {warning}"));
         Ok(())
     }
 

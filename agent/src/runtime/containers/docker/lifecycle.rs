@@ -188,7 +188,7 @@ impl Life {
             }
             match attached {
                 Some(Ok(again)) => copy.go_on(again, &self.container.outputs),
-                Some(Err(error)) => eprintln!("{error}"),
+                Some(Err(error)) => log_line!("{error}"),
                 None => {}
             }
         }
@@ -202,7 +202,7 @@ impl Life {
                 let unknown = || End::of(by_kernel().unwrap_or_else(removed));
                 return state.as_ref().map_or_else(unknown, end_by);
             }
-            eprintln!("Docker does not say how the container exited");
+            log_line!("Docker does not say how the container exited");
             if let Some(outcome) = by_kernel() {
                 return End { is_silent: true, ..End::of(outcome) };
             }
@@ -218,7 +218,7 @@ impl Life {
             match daemon.state(self.container.name()).await {
                 Ok(Some(state)) if state.running == Some(true) => {}
                 Ok(state) => return state,
-                Err(error) => eprintln!("{error}; trying again"),
+                Err(error) => log_line!("{error}; trying again"),
             }
             sleep(AWAY_PAUSE).await;
         }
@@ -266,7 +266,7 @@ impl Life {
         }
         let left = self.container.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {});
         if !left.is_empty() {
-            eprintln!("processes {left:?} outlive SIGKILL");
+            log_line!("processes {left:?} outlive SIGKILL");
         }
     }
 
@@ -303,9 +303,9 @@ impl Life {
         };
         match timeout(REMOVE_TIMEOUT, removed).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => eprintln!("{error}; the agent removes it later"),
+            Ok(Err(error)) => log_line!("{error}; the agent removes it later"),
             Err(_) => {
-                eprintln!("Docker is slow to remove the container; the agent removes it later")
+                log_line!("Docker is slow to remove the container; the agent removes it later")
             }
         }
     }

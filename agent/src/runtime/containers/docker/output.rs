@@ -30,7 +30,7 @@ impl Copy {
                     other => (&stdout).write_all(other.as_ref()),
                 };
                 if let Err(error) = written {
-                    eprintln!("output is lost: {error}");
+                    log_line!("output is lost: {error}");
                 }
                 if let Some(resumes) = stdout.paused_until().max(stderr.paused_until()) {
                     sleep_until(resumes.into()).await;
@@ -59,7 +59,7 @@ impl Copy {
     /// Waits for the rest; not for ever.
     pub(super) async fn finish(mut self) {
         if timeout(TIMEOUT, &mut self.0).await.is_err() {
-            eprintln!("the rest of the output did not come within {} s", TIMEOUT.as_secs());
+            log_line!("the rest of the output did not come within {} s", TIMEOUT.as_secs());
             self.0.abort();
         }
     }

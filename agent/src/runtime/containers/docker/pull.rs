@@ -76,7 +76,7 @@ impl Daemon {
             (Ok(()), _) => {}
             // A service must come back also while its registry is away.
             (Err(error), Some(image)) if docker.instance.is_some() => {
-                eprintln!("{error}; it runs the image that the node has");
+                log_line!("{error}; it runs the image that the node has");
                 return Ok(image);
             }
             (Err(error), _) => return Err(if has_login { error } else { with_login_hint(error) }),

@@ -107,7 +107,7 @@ impl<'a> Service<'a> {
         let begun =
             cgroup.map(|cgroup| routing.begin((&meta, &launch.boot_id), cgroup, predecessor));
         if let Some(Err(error)) = begun {
-            eprintln!("cannot redirect its connections: {error}");
+            log_line!("cannot redirect its connections: {error}");
             self.status.can_overlap &= self.instance.overlap == Overlap::Always;
         }
         self.routing = Arc::new(routing);
@@ -127,7 +127,7 @@ impl<'a> Service<'a> {
             cgroup.zip(pid).is_some_and(|(cgroup, pid)| self.routing.is_seamless(cgroup, pid));
         self.status.can_overlap &= is_seamless || self.instance.overlap == Overlap::Always;
         if let Err(error) = self.status.write(dir) {
-            eprintln!("cannot record the container's image and volumes: {error}");
+            log_line!("cannot record the container's image and volumes: {error}");
         }
         // One that has exited already must not take over.
         let runner = runner?;

@@ -116,7 +116,7 @@ impl Container {
         }
         let duty = self.duty(&daemon, docker, main.as_ref().map(|main| main.pid), service).await;
         if let Err(e) = fs::remove_file(self.dir.join(STARTING_FILE)) {
-            eprintln!("cannot report that the task is running: {e}");
+            log_line!("cannot report that the task is running: {e}");
         }
         Ok(Running { daemon, copy, main, duty })
     }
@@ -163,7 +163,7 @@ impl Container {
             names::forward(forwarder, lookup, &mut addresses)?;
         }
         if let Err(e) = addresses.write(&self.dir) {
-            eprintln!("cannot report its address: {e}");
+            log_line!("cannot report its address: {e}");
         }
         Ok(main)
     }

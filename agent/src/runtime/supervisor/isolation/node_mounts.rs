@@ -98,7 +98,7 @@ impl NodeMounts {
                 return;
             }
             if let Err(error) = self.follow() {
-                eprintln!("cannot follow the node's mounts: {error}");
+                log_line!("cannot follow the node's mounts: {error}");
             }
         }
     }

@@ -25,7 +25,7 @@ impl Watch {
             // Most tasks do not need it.
             let held = hold_packages(entry, self.user.as_ref());
             self.packages =
-                held.inspect_err(|error| eprintln!("it has no cache of packages: {error}")).ok();
+                held.inspect_err(|error| log_line!("it has no cache of packages: {error}")).ok();
         }
         if self.image.is_none() {
             self.image = self.hold_image()?;

@@ -54,7 +54,7 @@ impl Watch {
         };
         match start() {
             Ok((pid, aborts)) => (self.pmi_process, self.aborts) = (Some(pid), Some(aborts)),
-            Err(error) => eprintln!("cannot start the helper for PMI: {error}"),
+            Err(error) => log_line!("cannot start the helper for PMI: {error}"),
         }
     }
 

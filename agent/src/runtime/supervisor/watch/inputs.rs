@@ -97,7 +97,7 @@ impl Watch {
         let spare = self.spare.take().filter(|_| exit.leftovers.is_empty() && self.has_room());
         match spare.map(|spare| spare.give_back(&self.launch.spec.id)) {
             Some(Ok(true)) => return,
-            Some(Err(error)) => eprintln!("the next task unpacks its input files again: {error}"),
+            Some(Err(error)) => log_line!("the next task unpacks its input files again: {error}"),
             _ => {}
         }
         TemporaryInputs::of(&self.launch).remove(&self.dir);

@@ -90,7 +90,7 @@ impl Daemon {
                 let options = RemoveContainerOptions { v: true, ..Default::default() };
                 let request = self.quick.remove_container(&holder.name, Some(options));
                 if let Err(error) = self.quickly("remove a container", request).await {
-                    eprintln!("{error}");
+                    log_line!("{error}");
                 }
             }
         }

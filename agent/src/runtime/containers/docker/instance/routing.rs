@@ -107,7 +107,7 @@ impl Routing {
         let Some(redirects) = &self.redirects else { return };
         for (network, pair) in &self.pairs {
             if let Err(error) = change(redirects, network, *pair) {
-                eprintln!("cannot redirect connections in the network {network}: {error}");
+                log_line!("cannot redirect connections in the network {network}: {error}");
             }
         }
     }
