@@ -123,7 +123,7 @@ impl Member<'_> {
     ) -> Result<(), ServeError> {
         loop {
             self.peers.set(Election::Outside(format!("it connects to {}", self.url)));
-            let routes = standby::routes(&self.peers, &self.auth, &self.socket.rules);
+            let routes = standby::routes(&self.peers, self.address, &self.auth, &self.socket.rules);
             let server =
                 HttpServer::open(&self.socket, routes, Lease::endless(), Some(CONNECTION_AGE))?;
             let mut candidacy = None;

@@ -15,10 +15,16 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get},
 };
+use std::net::SocketAddr;
 use tonic::{Status, service::Routes};
 
 /// 307 for HTTP and UNAVAILABLE for gRPC, each with the leader's address.
-pub(super) fn routes(peers: &Peers, auth: &StandbyAuth, rules: &RuleFiles) -> Routes {
+pub(super) fn routes(
+    peers: &Peers,
+    own: SocketAddr,
+    auth: &StandbyAuth,
+    rules: &RuleFiles,
+) -> Routes {
     let router = Router::new()
         .route("/", get(index))
         .route("/metrics", get(metrics))
@@ -28,13 +34,22 @@ pub(super) fn routes(peers: &Peers, auth: &StandbyAuth, rules: &RuleFiles) -> Ro
     // pymesos asks the node with the lowest number at once, which may not lead yet.
     let version = || async { Json(serde_json::json!({ "version": VERSION })) };
     let router = at(router, "/version", &any(version));
-    let to_leader = |State(peers): State<Peers>| async move { redirect(&peers, "") };
+    let to_leader = move |State(peers): State<Peers>| async move { redirect(&peers, own, "") };
     let router = at(router, "/redirect", &any(to_leader));
+    let refer = move |State(peers): State<Peers>, headers: HeaderMap, uri: Uri| async move {
+        refer(&peers, own, &headers, &uri)
+    };
     router.fallback(refer).with_state(peers.clone()).into()
 }
 
-fn redirect(peers: &Peers, rest: &str) -> Response {
-    let Some(leader) = peers.leader() else {
+/// The election names this standby until the session of its earlier process has expired, and just before it leads.
+/// Clients would take an allocator that redirects to itself for the leader.
+fn other_leader(peers: &Peers, own: SocketAddr) -> Option<SocketAddr> {
+    peers.leader().filter(|leader| *leader != own)
+}
+
+fn redirect(peers: &Peers, own: SocketAddr, rest: &str) -> Response {
+    let Some(leader) = other_leader(peers, own) else {
         return *refuse(StatusCode::SERVICE_UNAVAILABLE, "no allocator leads; try again soon");
     };
     // Without a scheme, as in Mesos.
@@ -86,14 +101,14 @@ async fn metrics(State(peers): State<Peers>) -> String {
     lines.concat() + "# EOF\n"
 }
 
-async fn refer(State(peers): State<Peers>, headers: HeaderMap, uri: Uri) -> Response {
+fn refer(peers: &Peers, own: SocketAddr, headers: &HeaderMap, uri: &Uri) -> Response {
     let is_grpc = headers
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     if !is_grpc {
-        return redirect(&peers, uri.path_and_query().map_or("", |path| path.as_str()));
+        return redirect(peers, own, uri.path_and_query().map_or("", |path| path.as_str()));
     }
-    let problem = match peers.leader() {
+    let problem = match other_leader(peers, own) {
         Some(leader) => format!(
             "this allocator is a standby; http://{leader} leads: use that address, or those of all allocators"
         ),
