@@ -12,8 +12,6 @@ use thiserror::Error;
 
 /// The names of the variables that a task has from its image, separated by commas.
 pub const IMAGE_VARIABLES: &str = "HEADROOM_IMAGE_VARIABLES";
-/// In the warning that a registry did not say what a tag means. Only the answer to the submission has it.
-pub const LAST_USED_IMAGE: &str = "is the image that you have used last";
 /// Maximum length of `NodeReport.images`.
 pub const MAX_REPORTED_IMAGES: usize = 32;
 

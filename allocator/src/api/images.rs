@@ -207,15 +207,15 @@ impl NodeImages for Images {
         let framework = request.framework_id.parse().map_err(|it| wrong("framework_id", it))?;
         let agent = request.agent_id.parse().map_err(|it| wrong("agent_id", it))?;
         let mut need = self.need_of(framework, agent, request).await?;
-        let (state, warning) = match self.pin(&mut need).await {
-            Ok(warning) => (self.await_copy(&need, framework, agent).await, warning),
-            Err(failure) => (State::Failure(failure), None),
+        let state = match self.pin(&mut need).await {
+            Ok(()) => self.await_copy(&need, framework, agent).await,
+            Err(failure) => State::Failure(failure),
         };
         Ok(Response::new(v1::AwaitImageResponse {
             sha256: need.sha256().to_owned(),
             owner_key: ObjectId::key_of(&need.owner),
             state: Some(state),
-            warning: warning.unwrap_or_default(),
+            warning: String::new(),
         }))
     }
 }

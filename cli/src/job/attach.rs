@@ -146,7 +146,7 @@ impl<'a> Attachment<'a> {
         if self.job.number == 0 {
             let job = self.client.jobs().submit_job(submission.clone()).await;
             let job = job.map_err(|status| self.broken(submit::ACTION, &status))?;
-            self.job = submit::warn_of_image(job.into_inner());
+            self.job = job.into_inner();
             watchdog::watch(self.job.number, self.job.submitted_ms);
         }
         let job = Some(job_client::exactly(self.job.number, self.job.submitted_ms));

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use headroom_client::text::take_image_warnings;
 use headroom_proto::v1::{EarlierJob, Job, JobRecord, JobState, SubmitJobRequest, TaskState};
 use tokio::time::sleep;
 use tonic::Code;
@@ -10,7 +9,7 @@ use tonic::Code;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup};
-use crate::output::{self, Output};
+use crate::output::Output;
 use crate::retry::RetryWindow;
 use crate::task_lookup::{self, Found};
 
@@ -28,7 +27,7 @@ pub(crate) async fn submit(
     let mut retry_window = RetryWindow::default();
     loop {
         let status = match client.jobs().submit_job(request.clone()).await {
-            Ok(job) => return Ok(warn_of_image(job.into_inner())),
+            Ok(job) => return Ok(job.into_inner()),
             Err(status) => status,
         };
         let failure = client.failure(ACTION, &status, Subject::Nothing);
@@ -38,12 +37,6 @@ pub(crate) async fn submit(
         }
         sleep(RETRY).await;
     }
-}
-
-/// Prints what only the answer to a submission says.
-pub(super) fn warn_of_image(mut job: JobRecord) -> JobRecord {
-    take_image_warnings(&mut job).into_iter().for_each(output::note);
-    job
 }
 
 /// The jobs of `--after` and `--after-any` that have not finished.

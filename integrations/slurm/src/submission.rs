@@ -24,7 +24,7 @@ use crate::{
         options::Options,
     },
 };
-use headroom_client::{Client, text::take_image_warnings};
+use headroom_client::Client;
 use headroom_proto::{
     jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, NO_LIMIT_MIB},
     v1::{
@@ -264,15 +264,13 @@ pub(crate) async fn submit(
         }
         cluster.call_once(async |client| client.jobs().submit_job(submission.clone()).await).await
     });
-    let mut job = submitted.await.map_err(|error| match error {
+    submitted.await.map_err(|error| match error {
         Error::Failed(why) => {
             let why = why.replace("framework.job.earlier", "Job dependency problem");
             Error::Failed(format!("Batch job submission failed: {why}"))
         }
         other => other,
-    })?;
-    take_image_warnings(&mut job).iter().for_each(|line| crate::error::note(line));
-    Ok(job)
+    })
 }
 
 /// Asks the nodes which of them see the job's directories.

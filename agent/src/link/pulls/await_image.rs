@@ -68,9 +68,7 @@ impl Pulls {
                 Err(_) => return Ok(None),
             };
             first_failure = None;
-            let wire::AwaitImageResponse { sha256, owner_key, state, warning } = answer;
-            notices.push(warning);
-            notices.retain(|notice| !notice.is_empty());
+            let wire::AwaitImageResponse { sha256, owner_key, state, .. } = answer;
             match state {
                 Some(State::Copying(copied)) => progress(copied),
                 Some(State::IsStored(_)) => {

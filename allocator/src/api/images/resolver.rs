@@ -3,7 +3,7 @@
 use super::{Images, Need, lock, nodes::Candidate};
 use crate::jobs::spec;
 use headroom_proto::{
-    images::{LAST_USED_IMAGE, is_sha256, registry_of, sha256_in},
+    images::{is_sha256, registry_of, sha256_in},
     v1::{self, ResolvedImage},
 };
 use std::{
@@ -127,11 +127,11 @@ impl Images {
         routes.insert(registry_of(&image.reference).to_owned(), node.agent);
     }
 
-    /// Adds the digest to a reference that has only a tag. Returns a warning if that is an earlier one.
-    pub(crate) async fn pin(&self, need: &mut Need) -> Result<Option<String>, ResolvedImage> {
+    /// Adds the digest to a reference that has only a tag.
+    pub(crate) async fn pin(&self, need: &mut Need) -> Result<(), ResolvedImage> {
         let tag = need.image.reference.clone();
         if sha256_in(&tag).is_some() {
-            return Ok(None);
+            return Ok(());
         }
         let nodes = self.candidates(need).await;
         if nodes.is_empty() {
@@ -142,25 +142,25 @@ impl Images {
             };
             return Err(ResolvedImage { is_store_problem: true, ..temporary(problem) });
         }
-        let (hash, warning) = match self.find(&need.image, nodes).await {
-            Ok((_, hash)) => (hash, None),
-            Err(failure) if !failure.is_temporary => return Err(failure),
-            Err(failure) => {
-                let Some(hash) = self.last_digest(&need.owner, &tag).await else {
-                    return Err(failure);
-                };
-                let warning = format!(
-                    "{tag} {LAST_USED_IMAGE}, sha256:{hash:.12}, and its registry may have a newer one: {}",
-                    failure.problem
-                );
-                (hash, Some(warning))
+        let mut failure = match self.find(&need.image, nodes).await {
+            Ok((_, hash)) => {
+                need.image.reference = format!("{tag}@sha256:{hash}");
+                return Ok(());
             }
+            Err(failure) => failure,
         };
-        need.image.reference = format!("{tag}@sha256:{hash}");
-        Ok(warning)
+        // The tag may have moved since, so only the user can choose that image.
+        if failure.is_temporary
+            && let Some(hash) = self.last_digest(&need.owner, &tag).await
+        {
+            failure.problem = format!(
+                "{}; the image that you have used last is {tag}@sha256:{hash}",
+                failure.problem
+            );
+        }
+        Err(failure)
     }
 
-    /// The hash that the tag had for this owner's last task.
     async fn last_digest(&self, owner: &str, tag: &str) -> Option<String> {
         if let Some(hash) = lock(&self.copies).last_digest(owner, tag) {
             return Some(hash);

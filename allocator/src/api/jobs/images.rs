@@ -26,29 +26,26 @@ pub(super) fn replace_login(job: &mut v1::Job, login: &str) -> bool {
 }
 
 impl JobService {
-    /// Returns warnings for the job's owner.
     pub(super) async fn pin_images(
         &self,
         info: &FrameworkInfo,
         job: &mut v1::Job,
-    ) -> Result<Vec<String>, Status> {
+    ) -> Result<(), Status> {
         let mut pinned = BTreeMap::new();
-        let mut warnings = Vec::new();
         for one in &mut job.tasks {
             let Some(image) = tagged(one).cloned() else { continue };
             let tag = image.reference.clone();
             if !pinned.contains_key(&tag) {
                 let audience = Audience::of_task(info, one);
                 let mut need = Need { owner: info.person().to_owned(), image, audience };
-                let warning = self.images.pin(&mut need).await;
-                warnings.extend(warning.map_err(|failure| self.refusal(&tag, &failure))?);
+                self.images.pin(&mut need).await.map_err(|failure| self.refusal(&tag, &failure))?;
                 pinned.insert(tag.clone(), need.image.reference);
             }
             if let Some(image) = one.task.as_mut().and_then(v1::TaskInfo::image_mut) {
                 image.reference.clone_from(&pinned[&tag]);
             }
         }
-        Ok(warnings)
+        Ok(())
     }
 
     fn refusal(&self, tag: &str, failure: &v1::ResolvedImage) -> Status {

@@ -127,23 +127,21 @@ fn rows_in(
 }
 
 impl JobService {
-    /// Also returns warnings for the caller.
     async fn admit(
         &self,
         rights: &Rights,
         specification: Option<v1::FrameworkInfo>,
-    ) -> Result<(Submission, Vec<String>), Status> {
+    ) -> Result<Submission, Status> {
         let mut specification = complete(specification)?;
-        let mut warnings = Vec::new();
         if specification.job.as_ref().is_some_and(images::has_tags) {
             // Only for somebody who may run the job does a node connect anywhere.
             let info = admit(&self.driver, rights, Some(specification.clone())).await?.info;
-            warnings = self.pin_images(&info, specification.job.get_or_insert_default()).await?;
+            self.pin_images(&info, specification.job.get_or_insert_default()).await?;
         }
         let admitted = admit(&self.driver, rights, Some(specification)).await?;
         let submission = admitted.submission.ok_or_else(|| wrong("specification", "is no job"))?;
         self.store.check(submission.spec.inputs().cloned().collect()).await?;
-        Ok((submission, warnings))
+        Ok(submission)
     }
 
     /// The job's specification with a new login for its image. `None`: it keeps the one that it has.
@@ -182,7 +180,7 @@ impl JobService {
             info.only_revocable = true;
         }
         let rows = rows_in(lines, &columns, rows)?;
-        let (submission, warnings) = self.admit(rights, specification).await?;
+        let submission = self.admit(rights, specification).await?;
         let has_image = submission.spec.tasks.iter().any(|one| one.image_hash.is_some());
         let tasks = submission
             .spec
@@ -206,12 +204,11 @@ impl JobService {
             let number = jobs.submit(core, submission)?;
             Ok(jobs.engine.job(number).map(|job| job_out(job, &viewer)).unwrap_or_default())
         });
-        let mut job = job.await?;
+        let job = job.await?;
         info!(target: AUDIT, job = job.number, name = job.name, "somebody submitted a job");
         if has_image {
             self.images.copy_for_job(job.number).await;
         }
-        job.input_warnings.extend(warnings);
         Ok(job)
     }
 
@@ -232,7 +229,7 @@ impl JobService {
         check_retry(&self.driver, rights, number).await?;
         let changes = (request.specification, request.image_login);
         let changed = match self.with_login(number, caller, changes).await? {
-            Some(specification) => Some(self.admit(rights, Some(specification)).await?.0),
+            Some(specification) => Some(self.admit(rights, Some(specification)).await?),
             None => None,
         };
         if changed.is_none() {

@@ -70,7 +70,7 @@ fn a_refusal_has_the_registrys_reason_and_is_not_repeated() {
 }
 
 #[test]
-fn during_an_outage_a_tag_means_what_it_meant_last() {
+fn during_an_outage_a_tag_is_refused_with_the_digest_that_still_runs() {
     let Some((mut cluster, _registries)) = with_one_node("") else { return };
     let run = "headroom run --image http://allocator:5002/library/base cat /marker";
     cluster.laptop.shell("ann").out(&run.replace("run", "run --queue -n first"));
@@ -78,15 +78,19 @@ fn during_an_outage_a_tag_means_what_it_meant_last() {
     cluster.operator().out("echo 503 > fault");
     cluster.start_allocator();
     cluster.join(1, "");
-    let done =
-        cluster.laptop.shell("ann").run(&run.replace("run", "run --constraint @hostname=node2"));
-    assert!(done.out == "in the image\n" && done.err.contains("used last"), "{done:?}");
+    let ann = cluster.laptop.shell("ann");
+    let done = ann.run(run);
+    assert!(done.code == 125 && done.err.contains("used last"), "{done:?}");
+    let pinned =
+        done.err.split_whitespace().find(|word| word.contains("@sha256:")).expect("a digest");
+    let line = format!("headroom run --constraint @hostname=node2 --image {pinned} cat /marker");
+    assert_eq!(ann.out(&line), "in the image");
     cluster.laptop.shell("bob").fails(run, "503");
     let done = cluster
         .login
         .shell("ann")
         .run("sbatch -H --container-image http://allocator:5002/library/base --wrap 'cat /marker'");
-    assert!(done.out.contains("Submitted") && done.err.contains("used last"), "{done:?}");
+    assert!(done.code != 0 && done.err.contains("used last"), "{done:?}");
 }
 
 #[test]
