@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headroom_client::exit_code::NO_PROGRAM;
 use headroom_proto::v1::{
-    GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, Reason, TaskAttempt,
+    ExitCause, GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, TaskAttempt, Verdict,
 };
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -112,17 +112,11 @@ fn has_code(attempt: &TaskAttempt, exit_code: u8) -> bool {
 }
 
 fn cause(state: JobState, attempt: &TaskAttempt) -> Cause {
-    match attempt.reason() {
+    match attempt.verdict() {
         _ if state != JobState::Failed => Cause::Cluster,
-        Reason::Preempted
-        | Reason::AgentDraining
-        | Reason::AgentGone
-        | Reason::AgentLost
-        | Reason::AgentRestarted
-        | Reason::KilledByOperator
-        | Reason::FrameworkRemoved
-        | Reason::MaxCompletionTime
-        | Reason::Reconciliation => Cause::Cluster,
+        Verdict::Interrupted | Verdict::Cancelled => Cause::Cluster,
+        // An executor runs until it is stopped, so its role's time limit says nothing about the application.
+        _ if attempt.exit_cause() == ExitCause::TimeLimit => Cause::Cluster,
         _ if [CANNOT_START, NO_PROGRAM].iter().any(|code| has_code(attempt, *code)) => {
             Cause::Setup { hostname: attempt.hostname.clone() }
         }
