@@ -239,6 +239,10 @@ pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, contain
     let growth = launch.as_ref().and_then(|launch| launch.growth);
     let (positions, since) = match launch {
         Some(launch) => {
+            // The job kills a launch that another one has replaced by its handle, as a user does.
+            if launch.positions.is_empty() && exit.reason == Reason::KilledByOperator {
+                exit.reason = Reason::KilledByFramework;
+            }
             exit.task_id = launch.task_id;
             exit.started_ms = launch.started_ms;
             exit.fetching_ms = launch.fetching_ms;
