@@ -9,11 +9,12 @@
 //! | an answer to a worker | its next report names what it holds, and the rest waits again |
 //! | a worker | the call that it had alone fails or is retried; several start again, one at a time |
 //! | a preemption, or a lost node | the worker's calls wait again; if it returns, the first outcome counts |
+//! | a worker's disk, or a transfer to the store | the call waits again without using a retry, and the worker exits |
 //! | the allocator's process | the journal restores the queue, and workers say what they hold |
 //! | the allocator's power | the last outcomes may be missing, and those calls run again |
 //! | the leader, so that another one takes over | the executor submits its unfinished calls again; without it, they are lost |
 //! | the journal cannot be written or read | the allocator warns, and a restart is as a failover |
-//! | the store loses an object | the call that needs it fails |
+//! | the store loses an object | the executor repeats the call; without it, the call fails |
 
 mod access;
 mod clients;

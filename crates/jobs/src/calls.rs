@@ -4,17 +4,24 @@
 //! `allocator/src/api/pools.rs` lists what may fail.
 
 mod health;
+mod interruptions;
 mod messages;
 mod output;
 #[cfg(test)]
 mod tests;
 
-pub use messages::{Call, Change, Ending, Failure, Orders, Outcome, Report, Totals};
+pub use messages::{
+    Call, CallInterruption, Change, Ending, Failure, Orders, Outcome, Report, Totals,
+};
 pub use output::{Output, Text};
 
-use crate::job::pool::{Demand, FailedWorker, WorkerId, Workers};
+use crate::{
+    attempt::Cause,
+    job::pool::{Demand, FailedWorker, WorkerId, Workers},
+};
 use headroom_allocator_core::{tasks::Reason, time::Time};
 use health::Health;
+use interruptions::Interruptions;
 use messages::bytes_of;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,12 +31,48 @@ const ENTRY_BYTES: usize = 512;
 const SMALL_OUTCOME_BYTES: usize = 256;
 const MAX_CALLS_PER_WORKER: usize = 1_000;
 const MAX_REPLY_BYTES: usize = 4 << 20;
+/// `EX_TEMPFAIL`. A worker exits with it when it cannot go on itself, and never passes it on from a call.
+const WORKER_ERROR_EXIT_CODE: u32 = 75;
+
+/// Whether the cluster has caused the failure of a worker.
+fn interruption_of(worker: &FailedWorker) -> Option<CallInterruption> {
+    match (worker.attempt.reason, worker.attempt.cause) {
+        (Reason::StateDirectoryFull, _) | (_, Some(Cause::NoSpace)) => {
+            Some(CallInterruption::DiskFull)
+        }
+        (_, Some(Cause::InputUnavailable)) => Some(CallInterruption::TransferFailed),
+        _ if worker.exit_code == WORKER_ERROR_EXIT_CODE => Some(CallInterruption::WorkerError),
+        _ => None,
+    }
+}
+
+/// What an outcome means for its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Finishes,
+    UsesRetry,
+    /// The call starts again without using a retry.
+    Interrupts,
+}
+
+impl Effect {
+    fn of(outcome: &Outcome) -> Self {
+        match outcome.failure.as_ref().and_then(|failure| failure.interruption) {
+            // No other worker would get it. The executor repeats the call.
+            Some(CallInterruption::ArgumentLost) => Self::Finishes,
+            Some(_) => Self::Interrupts,
+            None if outcome.may_retry && outcome.ending != Ending::Returned => Self::UsesRetry,
+            None => Self::Finishes,
+        }
+    }
+}
 
 #[derive(Debug)]
 enum Progress {
     Open {
         holder: Option<WorkerId>,
         failures: u32,
+        interruptions: Interruptions,
         runs_alone: bool,
     },
     /// With its key in [`Queue::finished`].
@@ -195,8 +238,28 @@ impl Queue {
         self.bytes += ENTRY_BYTES + bytes_of(&call.data, &call.objects);
         self.name_objects(&call.objects);
         self.waiting.insert(call.id);
-        let progress = Progress::Open { holder: None, failures: 0, runs_alone: false };
+        let progress = Progress::Open {
+            holder: None,
+            failures: 0,
+            interruptions: Interruptions::default(),
+            runs_alone: false,
+        };
         self.entries.insert(call.id, Entry { call, progress });
+    }
+
+    /// Replaces a finished call whose argument or result the store has lost. Its outcome no longer counts.
+    pub fn repeat(&mut self, call: Call) {
+        let progress = self.entries.get(&call.id).map(|entry| &entry.progress);
+        let Some(Progress::Finished(_, outcome)) = progress else { return };
+        let total = match outcome.ending {
+            Ending::Returned => &mut self.totals.returned,
+            Ending::Raised | Ending::Failed => &mut self.totals.failed,
+            Ending::Cancelled => return,
+        };
+        *total = total.saturating_sub(1);
+        self.release(call.id);
+        self.insert(call);
+        self.changes.push(Change::Totals(self.totals));
     }
 
     /// Forgets a call. One that has not finished is cancelled.
@@ -296,22 +359,30 @@ impl Queue {
         self.forget_objects(objects);
     }
 
-    fn finish_or_retry(&mut self, worker: WorkerId, outcome: Outcome) {
+    fn finish_or_retry(&mut self, now: Time, worker: WorkerId, outcome: Outcome) {
         let progress = self.entries.get_mut(&outcome.id).map(|entry| &mut entry.progress);
-        let Some(Progress::Open { holder, failures, runs_alone }) = progress else { return };
-        if !outcome.may_retry || outcome.ending == Ending::Returned {
-            return self.finish(outcome);
-        }
-        // A worker repeats a report whose answer it has not got.
-        if *holder != Some(worker) {
+        let Some(Progress::Open { holder, failures, interruptions, runs_alone }) = progress else {
             return;
+        };
+        let is_final = match Effect::of(&outcome) {
+            Effect::Finishes => true,
+            // A worker repeats a report whose answer it has not got.
+            _ if *holder != Some(worker) => return,
+            Effect::UsesRetry => {
+                *failures = failures.saturating_add(1);
+                *runs_alone = true;
+                *failures > self.retries
+            }
+            Effect::Interrupts => {
+                interruptions.note(now);
+                interruptions.are_too_many()
+            }
+        };
+        if is_final {
+            self.finish(outcome);
+        } else {
+            self.set_holder(outcome.id, None);
         }
-        if *failures >= self.retries {
-            return self.finish(outcome);
-        }
-        *failures += 1;
-        *runs_alone = true;
-        self.set_holder(outcome.id, None);
     }
 
     fn has_exited(&self, worker: WorkerId) -> bool {
@@ -319,7 +390,13 @@ impl Queue {
     }
 
     /// Takes a worker's report. [`Self::hand_out`] adds its next calls.
-    pub fn report(&mut self, worker: WorkerId, report: Report, max_bytes: usize) -> Orders {
+    pub fn report(
+        &mut self,
+        now: Time,
+        worker: WorkerId,
+        report: Report,
+        max_bytes: usize,
+    ) -> Orders {
         let Report { mut holding, outcomes, output, .. } = report;
         let mut orders = Orders::default();
         let has_room = self.bytes() < max_bytes;
@@ -349,7 +426,7 @@ impl Queue {
                 && outcome.objects.len() <= 1
                 && outcome.failure.as_ref().is_none_or(|it| it.bytes() <= SMALL_OUTCOME_BYTES);
             if is_small || self.bytes() < max_bytes {
-                self.finish_or_retry(worker, outcome);
+                self.finish_or_retry(now, worker, outcome);
             } else {
                 orders.refused.push(outcome.id);
                 holding.insert(outcome.id);
@@ -398,8 +475,9 @@ impl Queue {
 
     /// Learns which workers have exited.
     pub fn observe(&mut self, now: Time, seen: Workers) {
-        for FailedWorker { id, attempt, exit_code } in &seen.failures {
-            let failure = Failure::of(attempt, *exit_code);
+        for failed in &seen.failures {
+            let FailedWorker { id, attempt, exit_code } = failed;
+            let failure = Failure::of(attempt, *exit_code, interruption_of(failed));
             let Some(worker) = self.workers.get(id) else {
                 self.health.note_failed_start(now, failure);
                 continue;
@@ -408,7 +486,10 @@ impl Queue {
             let is_excused = attempt.reason == Reason::MaxCompletionTime && worker.has_finished_any;
             match Vec::from_iter(worker.calls.iter().copied())[..] {
                 [] if !worker.has_finished_any => self.health.note_failed_start(now, failure),
-                [only] if !is_excused => self.finish_or_retry(*id, Outcome::failed(only, failure)),
+                _ if failure.interruption.is_some() => self.interrupt_calls(now, *id, &failure),
+                [only] if !is_excused => {
+                    self.finish_or_retry(now, *id, Outcome::failed(only, failure));
+                }
                 ref suspects => self.isolate(suspects),
             }
             self.remove_worker(*id);
@@ -416,11 +497,19 @@ impl Queue {
         self.exited = seen.exited;
         let gone = self.workers.keys().filter(|id| self.has_exited(**id));
         for id in gone.copied().collect::<Vec<_>>() {
+            self.interrupt_calls(now, id, &Failure::of_lost_worker());
             self.remove_worker(id);
         }
         if let Some(failure) = self.health.give_up(seen.active) {
             let failure = Failure { is_of_start: true, ..failure };
             self.finish_all(|id| Outcome::failed(id, failure.clone()));
+        }
+    }
+
+    fn interrupt_calls(&mut self, now: Time, worker: WorkerId, failure: &Failure) {
+        let calls = self.workers.get(&worker).map(|it| it.calls.clone());
+        for id in calls.into_iter().flatten() {
+            self.finish_or_retry(now, worker, Outcome::failed(id, failure.clone()));
         }
     }
 

@@ -23,6 +23,8 @@ impl From<headroom_proto::v1::Requirements> for Requirements {
 pub(crate) enum PythonEnvironment {
     Path(String),
     Problem(String),
+    /// The node's disk is full, so the file itself may be right.
+    NoSpace(String),
 }
 
 impl ContainerSpec {
@@ -35,7 +37,7 @@ impl ContainerSpec {
                 self.env.insert("VIRTUAL_ENV".to_owned(), root.clone());
                 self.env.remove("PYTHONHOME");
             }
-            PythonEnvironment::Problem(problem) => {
+            PythonEnvironment::Problem(problem) | PythonEnvironment::NoSpace(problem) => {
                 self.env.insert("HEADROOM_REQUIREMENTS_PROBLEM".to_owned(), problem.clone());
             }
         }

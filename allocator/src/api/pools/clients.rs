@@ -20,6 +20,8 @@ pub(super) struct Update {
     keep: Option<BTreeSet<u64>>,
     release: Vec<u64>,
     calls: Vec<Call>,
+    /// Finished calls that have to run again, because the store has lost an argument or the result.
+    repeats: Vec<Call>,
     close: bool,
 }
 
@@ -67,6 +69,7 @@ pub(super) struct News {
     has_skipped_output: bool,
     running: Vec<u64>,
     unfinished: usize,
+    last_id: u64,
     batches: BTreeSet<(u64, u64)>,
 }
 
@@ -108,13 +111,13 @@ pub(super) async fn update(
         Ok(pool) => pool,
         Err(phase) => return Ok(Json(Updated { phase, ..Updated::default() })),
     };
-    let named = update.calls.iter().flat_map(|call| &call.objects).collect();
+    let named = update.calls.iter().chain(&update.repeats).flat_map(|call| &call.objects).collect();
     let missing = objects::missing(&pools, &pool, rights.are_all(), named).await?;
     let epoch = pool.epoch.clone();
     let max_bytes = pools.max_bytes(&pool);
     let is_closing = update.close;
     let updated = pools.change(&pool, move |state| {
-        let Update { keep, release, calls, close, .. } = update;
+        let Update { keep, release, calls, repeats, close, .. } = update;
         let phase = state.contact();
         if close {
             state.queue.close();
@@ -126,6 +129,9 @@ pub(super) async fn update(
                 state.queue.release(id);
             }
             if missing.is_empty() && phase == Phase::Open {
+                for call in repeats {
+                    state.queue.repeat(call);
+                }
                 state.queue.submit(calls, max_bytes);
             }
         }
@@ -174,6 +180,7 @@ pub(super) async fn read(
             has_skipped_output,
             running: queue.running().collect(),
             unfinished: queue.count_unfinished(),
+            last_id: queue.last_id(),
             batches: if cursors.with_batches { queue.batches() } else { BTreeSet::new() },
         }
     });

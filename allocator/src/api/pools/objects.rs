@@ -12,13 +12,15 @@ use axum::{
     Extension, Json,
     body::Body,
     extract::{Path, Query, Request, State},
+    http::StatusCode,
+    response::{IntoResponse as _, Response},
 };
 use headroom_server::store::ObjectId;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio_stream::StreamExt as _;
-use tonic::Status;
+use tonic::{Code, Status};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
@@ -51,13 +53,26 @@ pub(super) async fn missing(
     Ok(missing)
 }
 
-async fn send(pools: &Pools, pool: &Arc<Pool>, uri: String) -> Result<Body, Error> {
+/// For the errors that Python has to tell from an allocator that is away.
+fn refusal(code: StatusCode, status: &Status) -> Response {
+    (code, Json(json!({ "error": status.message() }))).into_response()
+}
+
+/// Answers 410 if the store has lost the object.
+async fn send(pools: &Pools, pool: &Arc<Pool>, uri: String) -> Result<Response, Error> {
     let id = id_of(&uri)?;
     if !pools.change(pool, move |state| state.queue.names(&uri)).await? {
         return Err(Status::not_found("no call of this job names that object any more").into());
     }
-    let chunks = pools.store.send_input(&id, false).await?;
-    Ok(Body::from_stream(chunks.map(|chunk| chunk.map(|chunk| chunk.data))))
+    match pools.store.send_input(&id, false).await {
+        Ok(chunks) => {
+            Ok(Body::from_stream(chunks.map(|chunk| chunk.map(|chunk| chunk.data))).into_response())
+        }
+        Err(status) if matches!(status.code(), Code::NotFound | Code::DataLoss) => {
+            Ok(refusal(StatusCode::GONE, &status))
+        }
+        Err(status) => Err(status.into()),
+    }
 }
 
 pub(super) async fn for_client(
@@ -65,7 +80,7 @@ pub(super) async fn for_client(
     Extension(rights): Extension<Rights>,
     Path(number): Path<u64>,
     Query(Named { uri }): Query<Named>,
-) -> Result<Body, Error> {
+) -> Result<Response, Error> {
     let pool = pools.find(number).await.map_err(Status::from)?;
     check_owner(&rights, &pool)?;
     send(&pools, &pool, uri).await
@@ -75,16 +90,22 @@ pub(super) async fn for_worker(
     State(pools): State<Pools>,
     OwnPool(pool): OwnPool,
     Query(Named { uri }): Query<Named>,
-) -> Result<Body, Error> {
+) -> Result<Response, Error> {
     send(&pools, &pool, uri).await
 }
 
+/// Answers 507 if the store has no space.
 pub(super) async fn put(
     State(pools): State<Pools>,
     OwnPool(pool): OwnPool,
     request: Request,
-) -> Result<Json<Value>, Error> {
+) -> Result<Response, Error> {
     let (size_bytes, chunks) = file_of(request)?;
-    let id = pools.store.upload_for(&pool.job.summary.owner, size_bytes, chunks).await?;
-    Ok(Json(json!({ "uri": id.uri() })))
+    match pools.store.upload_for(&pool.job.summary.owner, size_bytes, chunks).await {
+        Ok(id) => Ok(Json(json!({ "uri": id.uri() })).into_response()),
+        Err(status) if status.code() == Code::ResourceExhausted => {
+            Ok(refusal(StatusCode::INSUFFICIENT_STORAGE, &status))
+        }
+        Err(status) => Err(status.into()),
+    }
 }

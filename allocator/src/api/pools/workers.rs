@@ -49,8 +49,9 @@ pub(super) async fn report(
         orders
     };
     let mut changes = pool.for_workers.subscribe();
+    let now = pools.now();
     let first = pools.change(&pool, move |state| {
-        let mut orders = state.queue.report(worker, report, max_bytes);
+        let mut orders = state.queue.report(now, worker, report, max_bytes);
         orders.refused.extend(incomplete);
         hand_out(state, orders)
     });

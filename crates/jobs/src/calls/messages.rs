@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 const MAX_MESSAGE_CHARS: usize = 4_000;
+/// As for a command that has failed because of Headroom, and not of its program.
+const INTERRUPTED_EXIT_CODE: u32 = 125;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,9 +28,24 @@ pub enum Ending {
     #[default]
     Returned,
     Raised,
-    /// Its worker has failed, or it has exceeded its time limit.
+    /// Its worker has failed, it has exceeded its time limit, or it was interrupted too often.
     Failed,
     Cancelled,
+}
+
+/// What has stopped a call, or the start of a worker, through no fault of the user's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CallInterruption {
+    /// The worker was preempted or killed, or its node was drained or lost.
+    WorkerLost,
+    /// The worker's own code has failed.
+    WorkerError,
+    DiskFull,
+    /// A file could not be read from the store, or written to it.
+    TransferFailed,
+    /// The store has lost an argument. Only the executor can send it again.
+    ArgumentLost,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +73,9 @@ pub struct Failure {
     pub start_id: String,
     /// No worker could start, so it is not this call's fault.
     pub is_of_start: bool,
+    /// `None`: the cause is the call's own, or that of the user's image, packages or options.
+    #[serde(skip_serializing_if = "is_default")]
+    pub interruption: Option<CallInterruption>,
 }
 
 /// One line of a queue's journal.
@@ -117,7 +137,20 @@ impl Failure {
         self.message.len() + self.task_id.len() + self.start_id.len()
     }
 
-    pub(super) fn of(attempt: &Attempt, exit_code: u32) -> Self {
+    pub(super) fn of_lost_worker() -> Self {
+        Self {
+            message: "its worker was preempted, or its node was lost".to_owned(),
+            exit_code: INTERRUPTED_EXIT_CODE,
+            interruption: Some(CallInterruption::WorkerLost),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn of(
+        attempt: &Attempt,
+        exit_code: u32,
+        interruption: Option<CallInterruption>,
+    ) -> Self {
         let Attempt { task_id, hostname, message, .. } = attempt;
         let detail: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
         let message = format!("{task_id} {} on {hostname}: {detail}", attempt.describe());
@@ -128,6 +161,7 @@ impl Failure {
             task_id: task_id.clone(),
             start_id: handle.map(|it| it.to_string()).unwrap_or_default(),
             is_of_start: false,
+            interruption,
         }
     }
 }

@@ -1,4 +1,7 @@
-use super::*;
+use super::{
+    interruptions::{INTERRUPTION_WINDOW, MAX_INTERRUPTIONS},
+    *,
+};
 use crate::attempt::Attempt;
 use headroom_allocator_core::{ids::FrameworkId, tasks::TaskState};
 use proptest::prelude::*;
@@ -20,7 +23,7 @@ const fn first(index: u32) -> WorkerId {
 }
 
 fn take(queue: &mut Queue, worker: WorkerId, max_calls: usize) -> Vec<u64> {
-    queue.report(worker, Report::default(), ROOM);
+    queue.report(Time::ZERO, worker, Report::default(), ROOM);
     queue.hand_out(worker, max_calls).iter().map(|call| call.id).collect()
 }
 
@@ -54,12 +57,98 @@ fn a_preemption_uses_no_retry_and_a_failure_does() {
     queue.set_retries(1);
     take(&mut queue, first(0), 1);
     queue.observe(Time::ZERO, Workers { exited: vec![1], ..Workers::default() });
-    assert!(queue.report(first(0), Report::default(), ROOM).must_exit);
+    assert!(queue.report(Time::ZERO, first(0), Report::default(), ROOM).must_exit);
     for index in [1, 2] {
         assert_eq!(take(&mut queue, first(index), 1), [1]);
         fail(&mut queue, first(index), 0);
     }
     assert_eq!(endings(&queue), [(1, Ending::Failed)]);
+}
+
+fn report_interruption(queue: &mut Queue, now: Time, worker: WorkerId, cause: CallInterruption) {
+    let failure = Failure { interruption: Some(cause), ..Failure::default() };
+    let report = Report { outcomes: vec![Outcome::failed(1, failure)], ..Report::default() };
+    queue.report(now, worker, report, ROOM);
+}
+
+fn exit_with(queue: &mut Queue, now: Time, id: WorkerId, exit_code: u32, cause: Option<Cause>) {
+    let attempt = Attempt::new("pool-0".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
+    let failures = vec![FailedWorker { id, attempt: Attempt { cause, ..attempt }, exit_code }];
+    queue.observe(now, Workers { failures, ..Workers::default() });
+}
+
+fn interruptions(queue: &Queue) -> Vec<Option<CallInterruption>> {
+    queue.read(0).0.into_iter().map(|outcome| outcome.failure?.interruption).collect()
+}
+
+#[test]
+fn each_kind_of_interruption_uses_no_retry_and_has_a_bound() {
+    for cause in [
+        CallInterruption::TransferFailed,
+        CallInterruption::WorkerLost,
+        CallInterruption::WorkerError,
+        CallInterruption::DiskFull,
+    ] {
+        let mut queue = with_calls(1);
+        for attempt in 1..=MAX_INTERRUPTIONS + 1 {
+            let now = Time::ZERO + INTERRUPTION_WINDOW * attempt;
+            let worker = WorkerId { index: 0, attempt };
+            assert_eq!(take(&mut queue, worker, 1), [1], "{cause:?}");
+            match cause {
+                CallInterruption::WorkerLost => {
+                    queue.observe(now, Workers { exited: vec![attempt], ..Workers::default() });
+                }
+                CallInterruption::WorkerError => exit_with(&mut queue, now, worker, 75, None),
+                CallInterruption::DiskFull => {
+                    exit_with(&mut queue, now, worker, 1, Some(Cause::NoSpace))
+                }
+                _ => report_interruption(&mut queue, now, worker, cause),
+            }
+        }
+        assert_eq!(interruptions(&queue), [Some(cause)]);
+    }
+}
+
+#[test]
+fn a_full_disk_under_many_workers_is_one_interruption_and_leaves_the_retries() {
+    let mut queue = with_calls(1);
+    queue.set_retries(1);
+    for index in 0..200 {
+        assert_eq!(take(&mut queue, first(index), 1), [1]);
+        report_interruption(&mut queue, Time::ZERO, first(index), CallInterruption::DiskFull);
+    }
+    for index in [200, 201] {
+        assert_eq!(take(&mut queue, first(index), 1), [1]);
+        fail(&mut queue, first(index), 0);
+    }
+    assert_eq!(interruptions(&queue), [None]);
+}
+
+#[test]
+fn starts_that_the_cluster_prevents_are_paused_and_have_the_same_bound() {
+    let mut queue = with_calls(1);
+    for attempt in 1..=MAX_INTERRUPTIONS {
+        let now = Time::ZERO + INTERRUPTION_WINDOW * attempt;
+        assert_eq!(queue.demand(now), Demand::Workers(1));
+        exit_with(&mut queue, now, first(0), 1, Some(Cause::NoSpace));
+        assert_eq!((queue.demand(now), endings(&queue)), (Demand::Workers(0), vec![]));
+    }
+    let now = Time::ZERO + INTERRUPTION_WINDOW * (MAX_INTERRUPTIONS + 1);
+    exit_with(&mut queue, now, first(0), 1, Some(Cause::NoSpace));
+    assert_eq!(interruptions(&queue), [Some(CallInterruption::DiskFull)]);
+}
+
+#[test]
+fn a_call_that_is_repeated_for_a_lost_argument_is_no_failure_of_the_job() {
+    let mut queue = with_calls(1);
+    take(&mut queue, first(0), 1);
+    report_interruption(&mut queue, Time::ZERO, first(0), CallInterruption::ArgumentLost);
+    assert_eq!(interruptions(&queue), [Some(CallInterruption::ArgumentLost)]);
+    queue.repeat(call(1));
+    let mut restored = Queue::restore(queue.changes);
+    assert_eq!(take(&mut restored, first(0), 1), [1]);
+    restored.close();
+    assert_eq!(restored.demand(Time::ZERO), Demand::Closed { problem: None });
 }
 
 #[test]
@@ -83,7 +172,9 @@ fn a_full_queue_takes_neither_calls_nor_large_outcomes_nor_output() {
     let mut report = |bytes| {
         let outcomes = vec![Outcome { id: 1, data: "x".repeat(bytes), ..Outcome::default() }];
         let output = vec![Text::default()];
-        queue.report(first(0), Report { outcomes, output, ..Report::default() }, 1_000).refused
+        queue
+            .report(Time::ZERO, first(0), Report { outcomes, output, ..Report::default() }, 1_000)
+            .refused
     };
     assert_eq!((report(5_000), report(5)), (vec![1], vec![]));
     assert_eq!(
@@ -161,7 +252,7 @@ impl World {
         outcomes.extend(done.map(|id| Outcome { id, data: id.to_string(), ..Outcome::default() }));
         let report =
             Report { holding: holding.clone(), outcomes: outcomes.clone(), ..Report::default() };
-        let orders = self.queue.report(id, report, 3_000);
+        let orders = self.queue.report(Time::ZERO, id, report, 3_000);
         let calls = self.queue.hand_out(id, 3);
         if is_answered {
             outcomes.clear();

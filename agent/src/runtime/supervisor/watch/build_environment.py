@@ -6,11 +6,13 @@ It runs on the node's or the image's Python, from 3.8 on, and has only the stand
 |---|---|
 | a builder is killed | the kernel frees its lock, and the next one deletes what has no mark of completion |
 | uv | the builders that have waited meanwhile get its message, and a later one tries again |
+| the node's disk is full | the answer says so, and the node reports that the task is not at fault |
 | the cache is evicted during a build | that start fails, and the next one builds again |
 """
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import hashlib
 import json
@@ -310,7 +312,9 @@ def main() -> None:
             print(message, file=sys.stderr)
             ending = message[-MAX_REASON_CHARS:].split(None, 1)[-1]
             message = f"the task's stderr has the whole message, which ends: {ending}"
-        answer = {"kind": "problem", "text": f"cannot install {order['file']}: {message}"}
+        # uv and Python both quote the system's words for it.
+        kind = "no_space" if os.strerror(errno.ENOSPC) in str(error) else "problem"
+        answer = {"kind": kind, "text": f"cannot install {order['file']}: {message}"}
     print("\n" + json.dumps(answer))
 
 

@@ -11,7 +11,7 @@ use crate::{
     sandbox::cache_entry::CONTENT,
     state::checkpoint::{self, CheckpointError},
 };
-use headroom_agent_core::exit::Outcome;
+use headroom_agent_core::{exit::Outcome, failure::FailureCause};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::json;
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
@@ -43,6 +43,10 @@ impl Watch {
                     .packages
                     .as_ref()
                     .and_then(|entry| hold_environment(entry, Path::new(path))),
+                PythonEnvironment::NoSpace(problem) => {
+                    self.start_failure = Some(FailureCause::NoSpace);
+                    return Err(EnvironmentError::Unavailable(problem.clone()));
+                }
                 PythonEnvironment::Problem(_) if requirements.is_optional => None,
                 PythonEnvironment::Problem(problem) => {
                     return Err(EnvironmentError::Unavailable(problem.clone()));
