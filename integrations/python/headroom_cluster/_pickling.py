@@ -7,6 +7,7 @@ import mmap
 import operator
 import os
 import pickle
+import random
 import sys
 import types
 import weakref
@@ -202,6 +203,8 @@ class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
             return functools.partial, (unpack, value.packed.reference)
         if self._protects_mapped_arrays and _writes_to_file(value):
             return _read_only, (_read_only(value.view(sys.modules["numpy"].ndarray)),)
+        if owner := _owner_of_global_generator(value):
+            return getattr, owner
         if kind is types.CodeType:
             # This keeps the name of its file, by which a traceback gets its lines.
             return marshal.loads, (marshal.dumps(value),)
@@ -215,6 +218,16 @@ class Pickler(cloudpickle.CloudPickler):  # type: ignore[misc]
             if file and len(reduced) == 6:
                 return *reduced[:5], functools.partial(_set_state, reduced[5], file)
         return reduced
+
+
+def _owner_of_global_generator(value: object) -> tuple[types.ModuleType, str] | None:
+    """Functions such as `random.random` are methods of these. With a copy, every call would draw the same numbers."""
+    if value is vars(random)["_inst"]:
+        return random, "_inst"
+    numpy_random = sys.modules.get("numpy.random.mtrand")
+    if numpy_random and value is numpy_random._rand:
+        return numpy_random, "_rand"
+    return None
 
 
 def _writes_to_file(value: Any) -> bool:  # noqa: ANN401
