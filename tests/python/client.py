@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 from headroom_cluster import ApiError, Client, HeadroomError, IncompleteResults, JobFailed, Options, sign_in
-from headroom_cluster._archive import unpack
+from headroom_cluster._archive import EntriesSkipped, unpack
 from headroom_cluster._result_path import ResultPath
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import validate
@@ -103,6 +103,22 @@ class Jobs(unittest.TestCase):
                     archive.addfile(entry)
             self.assertRaises(HeadroomError, unpack, file, ResultPath("out", {}), Path("inside"), is_partial=False)
             self.assertEqual(os.listdir("inside") + os.listdir("outside"), [])
+
+    def test_a_result_that_lacks_something_is_an_error_after_the_rest_is_copied(self) -> None:
+        job = Client().submit("mkdir out; touch out/a; ln -s /no/such/file out/link", outputs=["out"])
+        job.wait()
+        with self.assertRaisesRegex(IncompleteResults, "out/link") as raised:
+            job.fetch("linked")
+        self.assertEqual(raised.exception.fetched, [Path("linked/out/a")])
+        file = io.BytesIO()
+        with tarfile.open(fileobj=file, mode="w") as archive:
+            archive.addfile(tarfile.TarInfo("out/a"))
+            pipe = tarfile.TarInfo("out/pipe")
+            pipe.type = tarfile.FIFOTYPE
+            archive.addfile(pipe)
+        with self.assertRaisesRegex(EntriesSkipped, "out/pipe"):
+            unpack(file, ResultPath("out", {}), Path("piped"), is_partial=False)
+        self.assertEqual(os.listdir("piped/out"), ["a"])
 
     def test_a_failure_has_its_code_and_its_last_words(self) -> None:
         with self.assertRaisesRegex(JobFailed, "no such model") as raised:

@@ -3,7 +3,7 @@
 from ._attach import attach
 from ._calls import CallFuture
 from ._client import Client
-from ._errors import ApiError, HeadroomError, IncompleteResults, JobFailed, RemoteTraceback, Unreachable
+from ._errors import ApiError, HeadroomError, IncompleteLog, IncompleteResults, JobFailed, RemoteTraceback, Unreachable
 from ._executor import Executor
 from ._job import Job
 from ._options import Options
@@ -15,6 +15,7 @@ __all__ = [
     "Client",
     "Executor",
     "HeadroomError",
+    "IncompleteLog",
     "IncompleteResults",
     "Job",
     "JobFailed",

@@ -9,11 +9,20 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, cast
 
-from ._errors import HeadroomError, warn
+from ._errors import HeadroomError
 from ._result_path import ResultPath, partial
 from ._staging import staging_folder
 
 COPY_BYTES = 1 << 20
+MAX_NAMED_ENTRIES = 5
+
+
+class EntriesSkipped(HeadroomError):
+    """All of a result is unpacked, to `copies`, except for some entries."""
+
+    def __init__(self, message: str, copies: dict[Path, list[Path]]) -> None:
+        super().__init__(message)
+        self.copies = copies
 
 
 def unpack(file: IO[bytes], result: ResultPath, root: Path, *, is_partial: bool) -> dict[Path, list[Path]]:
@@ -42,6 +51,8 @@ def unpack(file: IO[bytes], result: ResultPath, root: Path, *, is_partial: bool)
     # They come last, because their modes may forbid to write into them, and writing changes their times.
     for folder, entry in staging.moved_folders:
         _set_attributes(folder, entry)
+    if staging.skipped:
+        raise EntriesSkipped("; ".join(staging.skipped[:MAX_NAMED_ENTRIES]), copies)
     return copies
 
 
@@ -65,6 +76,7 @@ class Staging:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.moved_folders: list[tuple[Path, tarfile.TarInfo]] = []
+        self.skipped: list[str] = []
         self._folders: dict[Path, tarfile.TarInfo] = {}
 
     def extract(self, file: IO[bytes]) -> None:
@@ -78,14 +90,14 @@ class Staging:
                 path.mkdir(exist_ok=True)
                 self._folders[path] = entry
             elif entry.issym():
-                _make_symlink(path, entry)
+                self.skipped += _make_symlink(path, entry)
             elif entry.islnk():
                 _make_hard_link(path, self._inside(entry.linkname))
             elif entry.isfile():
                 _write(path, entry, file)
                 _set_attributes(path, entry)
             else:
-                warn(f"{entry.name} is no file, folder or link, and was not fetched")
+                self.skipped.append(f"{entry.name} is no file, folder or link, and was not fetched")
 
     def move(self, source: Path, target: Path) -> Iterator[Path]:
         """Yields the regular files that have arrived."""
@@ -142,15 +154,16 @@ def _write(path: Path, entry: tarfile.TarInfo, archive: IO[bytes]) -> None:
         file.truncate(entry.size)
 
 
-def _make_symlink(path: Path, entry: tarfile.TarInfo) -> None:
+def _make_symlink(path: Path, entry: tarfile.TarInfo) -> list[str]:
+    """Returns a sentence if it is skipped."""
     try:
         path.symlink_to(entry.linkname)
     except OSError as error:
         # Windows asks for a privilege, and some file systems have no links.
-        warn(f"{entry.name} is a link to {entry.linkname}, and was not fetched: {error.strerror}")
-        return
+        return [f"{entry.name} is a link to {entry.linkname}, and was not fetched: {error.strerror}"]
     if os.utime in os.supports_follow_symlinks:
         os.utime(path, (entry.mtime, entry.mtime), follow_symlinks=False)
+    return []
 
 
 def _make_hard_link(path: Path, original: Path) -> None:

@@ -1,5 +1,6 @@
 """The exceptions and warnings of this package."""
 
+import errno
 import inspect
 import warnings
 from pathlib import Path
@@ -48,8 +49,24 @@ class IncompleteResults(HeadroomError):
         return type(self), (str(self), self.fetched, self.missing)
 
 
+class IncompleteLog(HeadroomError):
+    """`Job.logs` could read only `text`, which lacks `missing_bytes` of the output."""
+
+    def __init__(self, message: str, text: str, missing_bytes: int) -> None:
+        super().__init__(message)
+        self.text = text
+        self.missing_bytes = missing_bytes
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (str(self), self.text, self.missing_bytes)
+
+
 class RemoteTraceback(Exception):
     """The `__cause__` of an exception that a function has raised on a node."""
+
+
+def is_disk_full(error: BaseException) -> bool:
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
 def warn(message: str) -> None:

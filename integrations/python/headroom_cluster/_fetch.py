@@ -44,6 +44,8 @@ class Missing:
     sentence: str
     absent: str | None = None
     """The output of which a successful task has left nothing."""
+    fetched: tuple[Path, ...] = ()
+    """The files that have arrived all the same."""
 
 
 class Fetch:
@@ -88,10 +90,10 @@ class Fetch:
                 copied = self._copy_one(task, task.results, output)
                 if isinstance(copied, Missing):
                     missing.append(copied)
+                    files[task] += copied.fetched
                 else:
                     files[task] += copied
-        for warning in _warnings(tasks)[:MAX_EXPLAINED]:
-            warn(warning)
+        missing += map(Missing, _gaps(tasks))
         if self._job["kind"] == "JOB_KIND_GANG":
             # In most gangs, one rank writes the results.
             ranks_without = Counter(it.absent for it in missing)
@@ -120,6 +122,11 @@ class Fetch:
                     copies = _archive.unpack(archive, path, self._root / task.folder, is_partial=is_partial)
         except Unreachable:
             raise
+        except _archive.EntriesSkipped as error:
+            if not is_partial:
+                fetched = tuple(file for files in error.copies.values() for file in files)
+                return Missing(f"{place}: {error}", fetched=fetched)
+            copies = error.copies
         except (HeadroomError, OSError, tarfile.TarError) as error:
             why = str(error)
         if copies and is_partial:
@@ -147,7 +154,8 @@ def _as_text(cell: str) -> str:
     return f"'{cell}" if cell.startswith(tuple("=+-@\t\r")) else cell
 
 
-def _warnings(tasks: list[Task]) -> list[str]:
+def _gaps(tasks: list[Task]) -> list[str]:
+    """What results are known to lack although they were stored."""
     found = []
     for task in tasks:
         if task.results is None:

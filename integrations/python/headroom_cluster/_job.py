@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Literal
 
-from ._errors import ApiError, HeadroomError, IncompleteResults, JobFailed, warn
+from ._errors import ApiError, HeadroomError, IncompleteLog, IncompleteResults, JobFailed, warn
 from ._fetch import Fetch, Task
 from ._http import Json, Transport
 from ._results import RECURRING_KINDS, ResultReader, Results, why_missing
@@ -83,8 +83,27 @@ class Job:
                 warn(self.why())
 
     def logs(self, stream: Literal["stdout", "stderr"] = "stdout", *, index: int | None = None) -> str:
-        """What the latest attempt has written so far."""
-        return self._read_log({**self._select(index), "file": stream})
+        """What the latest attempt has written so far. Raises `IncompleteLog` if a part of that cannot be read."""
+        query = {**self._select(index), "file": stream}
+        data = io.BytesIO()
+        headers = self._transport.call("GET", f"{self._path}/logs", data, query)
+        written_bytes = int(headers["x-next-offset"])
+        if headers["x-ended"] != "true":
+            # Only the read after the last byte shows an end of the output that has never reached the node's disk.
+            rest = io.BytesIO()
+            headers = self._transport.call("GET", f"{self._path}/logs", rest, {**query, "offset": written_bytes})
+            if headers["x-ended"] == "true" and not rest.tell():
+                written_bytes = int(headers["x-next-offset"])
+        text = data.getvalue().decode(errors="replace")
+        missing_bytes = written_bytes - data.tell()
+        if missing_bytes > 0:
+            raise IncompleteLog(
+                f"{missing_bytes} of the {written_bytes} bytes of {self.name}'s {stream} cannot be read: its node is "
+                "away, keeps only the newest output, or had a full disk; this error's `text` has the rest",
+                text,
+                missing_bytes,
+            )
+        return text
 
     def fetch(self, directory: str | os.PathLike[str] = ".", *, index: int | None = None) -> list[Path]:
         """Copies the outputs as `headroom job fetch JOB DIRECTORY` does, and returns the paths of their files.
