@@ -7,6 +7,7 @@ import enum
 import functools
 import io
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -213,6 +214,14 @@ class Functions(unittest.TestCase):
             self.assertEqual(executor.submit(fibonacci, 90).result(), fibonacci(90))
             self.assertIn(executor.submit(lambda: Client().job(os.environ["HEADROOM_JOB"]).state()).result(), "running")
 
+    def test_a_call_can_have_an_executor_of_its_own(self) -> None:
+        def outer() -> int:
+            with Executor(1) as inner:
+                return inner.submit(abs, -1).result()
+
+        with Executor(1) as executor:
+            self.assertEqual(executor.submit(outer).result(), 1)
+
     def test_classes_and_exceptions_are_the_same_on_both_sides(self) -> None:
         class Settings:
             debug = True
@@ -245,7 +254,7 @@ class Functions(unittest.TestCase):
             self.assertEqual(custom.exception.low, 1)
             self.assertRaisesRegex(TypeError, "pickle", executor.submit(lambda: threading.Lock()).result)
             self.assertRaisesRegex(HeadroomError, "middle of a call", executor.submit(os._exit, 0).result)
-            self.assertRaises(JobFailed, executor.submit(os._exit, 9).result)
+            self.assertRaises(JobFailed, executor.submit(os._exit, 75).result)
         assert executor.job
         self.assertRaisesRegex(JobFailed, "5 of its . calls have failed", executor.job.wait)
 
@@ -264,8 +273,8 @@ class Failures(unittest.TestCase):
                 self.assertRaisesRegex(JobFailed, cause, future.result)
             self.assertEqual([next(after), next(after)], [1, 2])
             self.assertRaisesRegex(JobFailed, "input 2 of the map", next, after)
-            with self.assertWarnsRegex(UserWarning, "lack of memory"):
-                executor.submit(os.system, "perl -e '$x = 1; $x x= 500 << 20'").result()
+            pipeline = executor.submit(os.system, "perl -e '$x = 1; $x x= 500 << 20' | wc -l")
+            self.assertRaisesRegex(JobFailed, "ran out of memory", pipeline.result)
 
     def test_the_time_limit_is_for_each_call(self) -> None:
         with Executor(Options(max_time_s=5), max_workers=1) as executor:
@@ -274,6 +283,30 @@ class Failures(unittest.TestCase):
             with self.assertRaises(JobFailed) as raised:
                 endless.result()
         self.assertEqual(raised.exception.exit_code, 124)
+
+    def test_the_time_for_which_a_worker_is_frozen_does_not_count(self) -> None:
+        def freeze_worker() -> int:
+            both = f"{os.getppid()} {os.getpid()}"
+            subprocess.run(f"kill -STOP {both}; sleep 9; kill -CONT {both}", shell=True, check=True)
+            time.sleep(1)
+            return 1
+
+        with Executor(Options(max_time_s=8), max_workers=1) as executor:
+            self.assertEqual(executor.submit(freeze_worker).result(), 1)
+
+    def test_a_worker_that_cannot_write_its_own_files_fails_no_call(self) -> None:
+        def break_worker(attempt: str, result_bytes: int) -> bytes:
+            if os.environ["HEADROOM_ATTEMPT"] == attempt:
+                resource.prlimit(os.getppid(), resource.RLIMIT_FSIZE, (1000, 1000))
+            return bytes(result_bytes)
+
+        with Executor(1) as executor:
+            self.assertEqual(executor.submit(break_worker, "1", 300_000).result(), bytes(300_000))
+            executor.submit(break_worker, "2", 0).result()
+            self.assertEqual(executor.submit(len, bytes(400_000)).result(), 400_000)
+            self.assertEqual(executor.submit(os.getenv, "HEADROOM_ATTEMPT").result(), "3")
+        assert executor.job
+        executor.job.wait()
 
     def test_crashes_and_named_exceptions_use_retries(self) -> None:
         for how, retried in ((os.abort, ()), (lambda: open("absent"), (OSError,))):
@@ -308,8 +341,10 @@ class Failures(unittest.TestCase):
             values = executor.map(abs, [-1, -2])
             for _ in range(3):
                 executor.submit(int).result()
-            with self.assertWarnsRegex(UserWarning, "left out"):
-                self.assertEqual(list(attach("unseen"))[:2], [1, 2])
+            until(lambda: isinstance(next(attach("unseen", return_exceptions=True)), HeadroomError))
+            self.assertRaisesRegex(HeadroomError, "lacks call 1", list, attach("unseen"))
+            in_places = list(attach("unseen", return_exceptions=True))
+            self.assertEqual((len(in_places), in_places[1:3]), (6, [1, 2]))
             self.assertEqual(list(values), [1, 2])
             until(lambda: executor._calls and not executor._calls._batches)
 

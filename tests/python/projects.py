@@ -1,8 +1,10 @@
 """Executors in projects whose packages the nodes lack. `lent_servers/python_client.rs` starts the cluster."""
 
+import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import unittest
 from pathlib import Path
@@ -58,12 +60,110 @@ class Projects(unittest.TestCase):
             (folder / "src/model/__init__.py").write_text(f"import numpy; VALUE = {value}")
             self.expect(evaluate(folder, "__import__('model').VALUE"), value)
 
-    def test_only_requirements_that_were_named_have_to_resolve(self) -> None:
-        folder = self.project({"requirements.txt": "no-such-package"})
-        for options, output in (("", "3"), ("requirements='requirements.txt'", "")):
-            done = evaluate(folder, "1 + 2", options)
-            self.expect(done, output)
-            self.assertEqual(done.stderr.count("No solution found"), 1, done.stderr)
+    def test_requirements_have_to_resolve_unless_the_node_has_what_they_name(self) -> None:
+        # The index lacks `jsonschema`, and with this variable the node has it.
+        on_node = f"env={{'PYTHONPATH': {sysconfig.get_path('purelib')!r}}}"
+        met = "-r base.txt  # comment\ncolorama; os_name == 'nt'"
+        folder = self.project({"requirements.txt": met, "base.txt": "JSONSchema>=3"})
+        self.expect(evaluate(folder, "1 + 2", on_node), "3")
+        named = evaluate(folder, "1 + 2", f"{on_node}, directory='.', requirements='requirements.txt'")
+        self.expect(named, "")
+        self.assertEqual(named.stderr.count("No solution found"), 1, named.stderr)
+        (folder / "base.txt").write_text("jsonschema==2.0\nno-such-package")
+        done = evaluate(folder, "1 + 2", on_node)
+        self.expect(done, "")
+        self.assertRegex(done.stderr, "jsonschema has version .*, not ==2.0; no-such-package is not installed")
+        self.expect(evaluate(folder, "1 + 2", "directory='.', requirements=False"), "3")
+
+    def test_a_project_that_is_too_large_or_unreadable_is_refused(self) -> None:
+        folder = self.project({"requirements.txt": "", "data/large": "", "private/file": ""})
+        os.truncate(folder / "data/large", 101 << 20)
+        self.assertRegex(evaluate(folder, "1").stderr, "HeadroomError: .* 100 MiB, the largest files first: data/large")
+        self.expect(evaluate(folder, "__import__('os').path.getsize('data/large') >> 20", "upload=['data']"), "101")
+        (folder / "private").chmod(0)
+        self.assertRegex(evaluate(folder, "1").stderr, "HeadroomError: cannot read the project.*private")
+
+    def test_a_search_among_files_that_were_not_sent_fails(self) -> None:
+        names = ["data/a/1.txt", "tables/1.csv", "tables/2.big", "out/old", "lib/__init__.py", "lib/x.big", ".env"]
+        folder = self.project({"requirements.txt": "", ".gitignore": "data\nout\n*.big", **dict.fromkeys(names, "")})
+        (folder / "far").symlink_to(self.project({"file": ""}))
+        code = """
+import glob, os, pathlib
+HERE = pathlib.Path.cwd()
+def write_and_list():
+    os.mkdir("out")
+    pathlib.Path("out/new").touch()
+    return os.listdir("out")
+partial = [
+    lambda: glob.glob("data/*/*.txt"),
+    lambda: glob.glob("**/*.txt", recursive=True),
+    lambda: glob.glob("far/*"),
+    lambda: pathlib.Path("data").rglob("*.txt"),
+    lambda: pathlib.Path().glob("tables/*"),
+    lambda: pathlib.Path("tables").iterdir(),
+    lambda: os.walk("data/a"),
+    lambda: os.listdir(),
+    lambda: HERE.glob("tables/*.csv"),
+]
+whole = [
+    lambda: glob.glob("tables/*.csv"),
+    lambda: pathlib.Path("tables").glob("*.csv"),
+    lambda: [__import__("lib").__name__, *__import__("importlib.metadata").metadata.distributions(name="none")],
+    write_and_list,
+]
+with Executor(1) as it:
+    print(*(type(it.submit(lambda: list(search())).exception()).__name__ for search in partial))
+    print(*(it.submit(lambda: list(search())).result()[0] for search in whole))
+with Executor(Options(upload=["data"])) as it:
+    print(*it.submit(partial[0]).result())
+with Executor(Options(requirements=False)) as it:
+    print(it.submit(whole[0]).exception())
+"""
+        done = run(folder, code)
+        self.assertRegex(done.stderr, "leaves out .env, data/, lib/x.big, out/, tables/2.big;")
+        *lines, error = done.stdout.splitlines()
+        expected = [" ".join(["HeadroomError"] * 9), "tables/1.csv tables/1.csv lib new", "data/a/1.txt"]
+        self.assertEqual(lines, expected, done.stderr)
+        self.assertIn("Options(upload=['tables:tables'])", error)
+
+    def test_calls_draw_from_the_global_generators_of_their_worker(self) -> None:
+        code = """
+from random import randint, random, seed
+from numpy.random import rand
+def draw(_):
+    return random(), randint(0, 1 << 60), rand()
+def draw_seeded(number):
+    seed(number)
+    return __import__("random").random()
+with Executor(2) as it:
+    print(*(len(set(numbers)) for numbers in zip(*it.map(draw, range(20)))))
+    print(it.submit(draw_seeded, 7).result() == draw_seeded(7))
+"""
+        self.expect(run(self.project({"requirements.txt": "numpy"}), code), "20 20 20\nTrue")
+
+    def test_joblib_sends_the_project_again_when_it_has_changed(self) -> None:
+        code = """
+import importlib, os, pathlib, joblib, headroom_cluster.joblib, model
+def read():
+    return pathlib.Path("settings").read_text(), model.VALUE, os.environ["HEADROOM_JOB"]
+def call():
+    *values, job = joblib.Parallel()([joblib.delayed(read)()])[0]
+    print(*values)
+    return job
+with joblib.parallel_config("headroom"):
+    first = call()
+    print(call() == first)
+    pathlib.Path("settings").write_text("b")
+    call()
+pathlib.Path("model.py").write_text("VALUE = 22")
+importlib.reload(model)
+with joblib.parallel_config("headroom"):
+    call()
+Client().job(first).wait(100)
+"""
+        done = run(self.project({"requirements.txt": "joblib", "settings": "a", "model.py": "VALUE = 1"}), code)
+        self.expect(done, "a 1\na 1\nTrue\nb 1\nb 22")
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_joblib_shares_arrays_and_keeps_each_call_s_changes_apart(self) -> None:
         code = """

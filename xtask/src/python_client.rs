@@ -8,8 +8,14 @@ use crate::{install, workspace};
 
 const TOOLS: [&str; 3] = ["mypy==2.5.0", "ruff==0.17.8", "openapi-spec-validator==0.7.2"];
 /// The cluster has no route to an index of packages.
-const WHEELS: [&str; 5] =
-    ["cloudpickle==3.1.2", "flit_core==3.12.0", "joblib==1.5.2", "numpy==2.3.5", "uv==0.14.0"];
+const WHEELS: [&str; 6] = [
+    "cloudpickle==3.1.2",
+    "flit_core==3.12.0",
+    "joblib==1.5.2",
+    "numpy==2.3.5",
+    "packaging==26.4",
+    "uv==0.14.0",
+];
 /// Names a wheel to test in place of the sources.
 pub(crate) const WHEEL: &str = "HEADROOM_TEST_WHEEL";
 pub(crate) const SOURCES: &str = "integrations/python";

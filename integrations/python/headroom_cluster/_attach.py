@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from typing import Any
 
 from ._client import Client
-from ._errors import HeadroomError, warn
+from ._errors import HeadroomError
 from ._http import Json
-from ._reader import Outcome, Reader
+from ._reader import ObjectLost, Outcome, Reader
 
 POLL_S = 20
 
@@ -14,17 +14,17 @@ POLL_S = 20
 def attach(
     job: str | int, *, client: Client | None = None, output: bool = True, return_exceptions: bool = False
 ) -> Iterator[Any]:
-    """The values of the maps and calls that the executor of this job has not read to their end, in their order.
+    """The values of this job's maps and calls, in their order.
 
-    It raises the first exception as `Executor.map` does. With `return_exceptions`, it yields each in its place and goes
-    on. It changes nothing: `Client().job(job).cancel()` ends the job.
+    It raises the first exception as `Executor.map` does. A call whose value the executor has taken counts as one. With
+    `return_exceptions`, it yields each in its place and goes on.
+
+    It changes nothing: `Client().job(job).cancel()` ends the job.
     """
     reader = Reader((client or Client()).job(job), prints_output=output)
     news = reader.read(0, with_batches=True)
     if not news["batches"]:
         raise HeadroomError(f"{reader.job.name} has no calls: its executor has taken them, or a failover has lost them")
-    if taken := sum(news["batches"][-1]) - 1 - sum(count for _, count in news["batches"]):
-        warn(f"{taken} calls of {reader.job.name} are left out: its executor has taken or cancelled them")
     return _values(_outcomes(reader, news), return_exceptions=return_exceptions)
 
 
@@ -40,7 +40,11 @@ def _values(outcomes: Iterator[Outcome], *, return_exceptions: bool) -> Iterator
 
 def _outcomes(reader: Reader, news: Json) -> Iterator[Outcome]:
     outcomes = {outcome["id"]: outcome for outcome in news["outcomes"]}
+    last_id = news.get("last_id", 0)
+    next_id = 1
     for first, count in news["batches"]:
+        yield from _taken(reader, range(next_id, first))
+        next_id = first + count
         for call_id in range(first, first + count):
             subject = f"call {call_id - first} of a map" if count > 1 else "a call"
             # A version of 0 means that more outcomes wait.
@@ -48,6 +52,20 @@ def _outcomes(reader: Reader, news: Json) -> Iterator[Outcome]:
                 news = reader.read(POLL_S)
                 outcomes.update((outcome["id"], outcome) for outcome in news["outcomes"])
             if call_id in outcomes:
-                yield reader.load(outcomes.pop(call_id), subject)[0]
+                yield _load(reader, outcomes.pop(call_id), subject)
             else:
                 yield [], HeadroomError(f"{reader.job.name} lacks {subject}: its executor has taken or not sent it")
+    yield from _taken(reader, range(next_id, last_id + 1))
+
+
+def _load(reader: Reader, outcome: Json, subject: str) -> Outcome:
+    try:
+        return reader.load(outcome, subject)[0]
+    except ObjectLost as error:
+        return [], error
+
+
+def _taken(reader: Reader, call_ids: range) -> Iterator[Outcome]:
+    for call_id in call_ids:
+        problem = f"{reader.job.name} lacks call {call_id}: its executor has taken or cancelled it"
+        yield [], HeadroomError(f"{problem}; return_exceptions=True yields the other values in their places")

@@ -16,7 +16,7 @@ from ._errors import ApiError, HeadroomError, JobFailed
 from ._http import Json
 from ._inputs import send
 from ._job import Job
-from ._reader import Outcome, QueueReplaced, Reader
+from ._reader import ObjectLost, Outcome, QueueReplaced, Reader
 from ._spool import SpooledObject
 
 T = TypeVar("T")
@@ -29,6 +29,8 @@ MAX_REQUEST_BYTES = 4 << 20
 # For `attach`, the queue keeps the results of a map until the program has read all. Above this size they go earlier.
 MAX_KEPT_BYTES = 256 << 20
 MAX_KNOWN_URIS = 100_000
+# How often a call runs again because the store has lost an argument or its result.
+MAX_REPEATS = 10
 
 
 class CallFuture(Future[T], Generic[T]):
@@ -53,6 +55,7 @@ class Call:
     future: CallFuture[Any] = field(default_factory=CallFuture)
     id: int = 0
     batch: tuple[int, int] = (0, 0)
+    repeats: int = 0
 
 
 @dataclass
@@ -78,6 +81,7 @@ class Calls:
         self._last_id = 0
         self._open: dict[int, Call] = {}
         self._unsent: deque[Call] = deque()
+        self._to_repeat: deque[Call] = deque()
         self._batches: dict[tuple[int, int], _Batch] = {}
         self._read_batches: deque[tuple[int, int]] = deque()
         self._releases: list[int] = []
@@ -217,7 +221,8 @@ class Calls:
             if key in self._batches:
                 self._batches[key].is_read = True
                 self._release_if_due(key)
-        return bool(self._is_over or self._is_finished() or self._unsent or self._releases or not self._epoch)
+        has_changes = self._unsent or self._to_repeat or self._releases
+        return bool(self._is_over or self._is_finished() or has_changes or not self._epoch)
 
     def _send_all(self) -> None:
         while True:
@@ -241,13 +246,16 @@ class Calls:
 
     def _send_next(self) -> bool:
         """Returns false if the queue or the store takes nothing now."""
-        calls, is_store_full = self._next_calls()
+        with self._changed:
+            source = self._to_repeat or self._unsent
+        calls, is_store_full = self._next_calls(source)
+        are_repeats = source is self._to_repeat
         with self._changed:
             reader = self._reader
             update: Json = {"epoch": self._epoch or "", "release": self._releases, "calls": []}
             self._releases = []
             if self._epoch:
-                update["calls"] = calls
+                update["repeats" if are_repeats else "calls"] = calls
             else:
                 update["keep"] = [*self._open, *(it for batch in self._batches.values() for it in batch.kept)]
         answer = reader.patiently(lambda: reader.job._transport.json("POST", reader.path, body=update))
@@ -259,6 +267,8 @@ class Calls:
                 self._unsent = deque(self._open.values())
             elif answer["epoch"] != self._epoch:
                 self._epoch = None
+            elif are_repeats and not answer["missing"]:
+                self._drop_repeats({call["id"] for call in calls})
             while self._unsent and (self._unsent[0].id <= answer["last_id"] or self._unsent[0].id not in self._open):
                 self._unsent.popleft()
             for uri in answer["missing"]:
@@ -270,10 +280,15 @@ class Calls:
                     batch.kept.clear()
             return not (is_queue_full or is_store_full)
 
-    def _next_calls(self) -> tuple[list[Json], bool]:
+    def _drop_repeats(self, sent: set[int]) -> None:
+        """A call that was lost once more since it was sent is there twice, and stays once."""
+        while self._to_repeat and (self._to_repeat[0].id in sent or self._to_repeat[0].id not in self._open):
+            sent.discard(self._to_repeat.popleft().id)
+
+    def _next_calls(self, source: deque[Call]) -> tuple[list[Json], bool]:
         """Uploads their objects. Also returns whether the next one has to wait for room in the store."""
         with self._changed:
-            candidates = [self._unsent[at] for at in range(min(len(self._unsent), MAX_REQUEST_CALLS))]
+            candidates = [source[at] for at in range(min(len(source), MAX_REQUEST_CALLS))]
         calls: list[Json] = []
         request_bytes = 0
         if len(self._uris) > MAX_KNOWN_URIS:
@@ -331,9 +346,22 @@ class Calls:
 
     def _receive(self, outcome: Json) -> None:
         if call := self._open.get(outcome["id"]):
-            # The call stays open, and so is submitted again.
-            with suppress(QueueReplaced):
+            try:
                 self._deliver(call.id, *self._reader.load(outcome, call.subject))
+            except QueueReplaced:
+                # The call stays open, and so is submitted again.
+                pass
+            except ObjectLost as error:
+                self._repeat(call, error)
+
+    def _repeat(self, call: Call, error: ObjectLost) -> None:
+        if call.repeats == MAX_REPEATS:
+            self._deliver(call.id, ([], error))
+            return
+        with self._changed:
+            call.repeats += 1
+            self._to_repeat.append(call)
+            self._changed.notify_all()
 
     def _forget_epoch(self) -> None:
         with self._changed:

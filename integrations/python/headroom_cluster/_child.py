@@ -62,6 +62,7 @@ class Child:
         file = tempfile.TemporaryFile(dir=".")
         while length:
             length -= file.write(read_exactly(self._answers, min(length, PIECE_BYTES)))
+        file.flush()
         return kind, file
 
     def copy_output(self, timeout_s: float) -> bool:

@@ -13,7 +13,7 @@ from ._gitignore import IgnoreRules, tracked_despite_rules
 
 MAX_INPUT_BYTES = 16 << 30
 # Nobody misses these.
-NOT_REPORTED = (".git", "__pycache__")
+NOT_REPORTED = (".git", ".gitignore", "__pycache__")
 MAX_NAMED = 8
 
 
@@ -30,40 +30,45 @@ class Folder:
 
     def combine_with(self, is_uploaded: Callable[[Path], bool]) -> list[str]:
         """Drops the links in whose place uploads go, and says what the task will lack in spite of those."""
-        self._paths -= {path for path in self._paths if is_uploaded(path) and (self._root / path).is_symlink()}
-        children: set[Path] = set()
-        links = []
-        for path in [Path(), *sorted(self._paths)]:
-            source = self._root / path
-            if source.is_symlink():
-                if _leads_out(path, Path(self._link_target(path))):
-                    links.append(f"{path.as_posix()} -> {source.readlink()}")
-            elif source.is_dir():
-                children.update(path / name for name in os.listdir(source) if name not in NOT_REPORTED)
-        left_out = [
-            path.as_posix() + ("/" if (self._root / path).is_dir() else "")
-            for path in sorted(children - self._paths)
-            if not is_uploaded(path)
-        ]
+        self.drop(lambda path: is_uploaded(path) and (self._root / path).is_symlink())
+        left_out = [name_of(self._root, path) for path in self.left_out() if not is_uploaded(path)]
+        links = [f"{path.as_posix()} -> {(self._root / path).readlink()}" for path in self.links_out()]
         notes = {"leaves out": left_out, "has links that lead out of it:": links}
         return [f"{what} {_list(paths)}" for what, paths in notes.items() if paths]
 
+    def left_out(self) -> list[Path]:
+        """Without what is below a folder that is left out."""
+        children: set[Path] = set()
+        for path in [Path(), *self._paths]:
+            source = self._root / path
+            if source.is_dir() and not source.is_symlink():
+                children.update(path / name for name in os.listdir(source) if name not in NOT_REPORTED)
+        return sorted(children - self._paths)
+
+    def links_out(self) -> list[Path]:
+        links = (path for path in self._paths if (self._root / path).is_symlink())
+        return sorted(path for path in links if _leads_out(path, Path(self._link_target(path))))
+
+    def drop(self, is_dropped: Callable[[Path], bool]) -> None:
+        self._paths = {path for path in self._paths if not is_dropped(path)}
+
     def drop_hidden(self) -> None:
         """Such as `.env`, which often has secrets."""
-        self._paths = {path for path in self._paths if not any(map(_is_hidden, path.parts))}
+        self.drop(lambda path: any(map(_is_hidden, path.parts)))
 
-    def limit(self, max_bytes: int) -> list[str]:
-        """Drops the largest files until the rest has at most this size, and says which."""
-        sizes = {path: (self._root / path).lstat().st_size for path in self._paths if not (self._root / path).is_dir()}
-        excess = sum(sizes.values()) - max_bytes
-        dropped = []
-        for path in sorted(sizes, key=sizes.__getitem__, reverse=True):
-            if excess <= 0:
-                break
-            excess -= sizes[path]
-            self._paths.remove(path)
-            dropped.append(path.as_posix())
-        return [f"has more than {max_bytes >> 20} MiB, so it leaves out {_list(dropped)}"] if dropped else []
+    def statuses(self) -> dict[Path, os.stat_result]:
+        return {path: (self._root / path).lstat() for path in self._paths}
+
+    def check_size(self, max_bytes: int) -> None:
+        """For a folder that its user has not named."""
+        sizes = {path: status.st_size for path, status in self.statuses().items()}
+        if sum(sizes.values()) > max_bytes:
+            largest = [path.as_posix() for path in sorted(sizes, key=sizes.__getitem__, reverse=True)]
+            raise HeadroomError(
+                f"the project {self._root} has more than {max_bytes >> 20} MiB, the largest files first: "
+                f"{_list(largest)}; send all with Options(directory={str(self._root)!r}), "
+                "or name in .gitignore what the calls do not need"
+            )
 
     def pack(self, name: Path, into: IO[bytes]) -> None:
         """`name` is its path in the sandbox."""
@@ -89,6 +94,11 @@ class Folder:
             if inner in self._paths or not inner.parts:
                 return Path(os.path.relpath(target, self._root / link.parent)).as_posix()
         return target
+
+
+def name_of(root: Path, path: Path) -> str:
+    """That of a folder ends with a slash."""
+    return path.as_posix() + ("/" if (root / path).is_dir() else "")
 
 
 def _is_hidden(name: str) -> bool:

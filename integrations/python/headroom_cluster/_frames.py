@@ -9,10 +9,10 @@ HEADER = struct.Struct("!BQ")
 
 class Kind(enum.IntEnum):
     CALL = 1
-    # The runner asks for an object by its hash, and gets a path or a reason.
+    # The runner asks for an object by its hash, and gets a path.
     NEED = 2
     PATH = 3
-    MISSING = 4
+    RAISED_ON_FULL_DISK = 4
     RETURNED = 5
     RAISED = 6
     RAISED_TO_RETRY = 7

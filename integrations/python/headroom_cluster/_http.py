@@ -4,12 +4,11 @@ import http.client
 import io
 import json
 import os
-import shutil
 import ssl
 import time
 import weakref
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from typing import IO, Any
 from urllib.parse import urlencode, urlsplit
 
@@ -30,6 +29,21 @@ LATER_CALL_TIMEOUT_S = 600
 WARN_AFTER_S = 30
 # A standby's redirection, and what the allocator or a proxy answers while none leads.
 TEMPORARY_STATUSES = (307, 502, 503, 504)
+
+
+class _CannotWrite(Exception):
+    """An error of the file that takes an answer. Unlike those of the network, it is no reason to ask again."""
+
+    def __init__(self, error: OSError) -> None:
+        self.error = error
+
+
+@contextmanager
+def _writing() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise _CannotWrite(error) from None
 
 
 class Transport:
@@ -78,6 +92,8 @@ class Transport:
             location = None
             try:
                 status, headers = self._send(address, method, target, body, into)
+            except _CannotWrite as failure:
+                raise failure.error from None
             except ssl.SSLCertVerificationError as error:
                 problem = f"{address} is not the cluster that you trust: {error.verify_message}"
                 # Later, it is most likely the login page of another network. Nothing was sent to it.
@@ -125,9 +141,12 @@ class Transport:
                 # The allocator refuses a file before all of it is sent, and its answer says why.
                 pass
             answer = connection.getresponse()
-            into.seek(0)
-            into.truncate()
-            shutil.copyfileobj(answer, into, BLOCK_BYTES)
+            with _writing():
+                into.seek(0)
+                into.truncate()
+            while block := answer.read(BLOCK_BYTES):
+                with _writing():
+                    into.write(block)
             if answer.length:
                 raise http.client.IncompleteRead(b"", answer.length)
         except BaseException:

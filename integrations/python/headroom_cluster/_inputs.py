@@ -26,6 +26,8 @@ class Inputs:
         self.directory = None if options.directory is None else Path(options.directory).resolve()
         # The path of that file in the sandbox.
         self.requirements: str | None = None
+        # The paths of the directory that do not arrive, or arrive as links to what may not be there.
+        self.left_out: list[Path] = []
         self._is_guessed = is_guessed
         self._transport = transport
         self._image = options.image or ""
@@ -69,12 +71,14 @@ class Inputs:
         # Later files are unpacked over earlier ones.
         if options.directory is not None:
             folder = Folder(Path(options.directory), is_checkout=True)
-            notes = folder.combine_with(lambda path: any(map(path.is_relative_to, uploads)))
             if self._is_guessed:
                 folder.drop_hidden()
-                notes = folder.limit(MAX_GUESSED_BYTES)
-            for note in notes:
+                own = [name for name, source in uploads.items() if source.resolve() == Path(options.directory, name)]
+                folder.drop(lambda path: any(map(path.is_relative_to, own)))
+                folder.check_size(MAX_GUESSED_BYTES)
+            for note in folder.combine_with(lambda path: any(map(path.is_relative_to, uploads))):
                 warn(f"the directory {options.directory} {note}; Options(upload=['PATH:PATH']) sends one")
+            self.left_out = folder.left_out() + folder.links_out()
             folder.pack(Path(), self._add({"output_file": FOLDER_ARCHIVE}))
         for name, source in uploads.items():
             mode = mode_for_node(source.stat().st_mode)

@@ -3,11 +3,13 @@
 import base64
 import io
 import linecache
+import pickle
 import re
 import sys
 import tempfile
 from collections.abc import Callable
 from contextlib import suppress
+from http import HTTPStatus
 from typing import IO, Any, TypeVar
 
 from ._classes import ResultUnpickler
@@ -20,19 +22,23 @@ T = TypeVar("T")
 Outcome = tuple[list[Any], BaseException | None]
 
 CANCELLED = 143
+# Python's, if it cannot open its script. That happens if an image's entrypoint is Python too.
+USAGE_ERROR = 2
 MAX_WARNINGS = 100
-GROUP_LINE = re.compile(r"^  \| (\S.*\(\d+ sub-exceptions?\))$", re.MULTILINE)
 FRAME_WITHOUT_LINE = re.compile(r'^  File "(.+)", line (\d+), in .+\n(?!    )', re.MULTILINE)
 HINTS = {
-    "ModuleNotFoundError": "Name the package in requirements.txt or uv.lock, or send its folder; see `Options`.",
-    "FileNotFoundError": "A project is sent without hidden and ignored files; Options(upload=['PATH:PATH']) adds one.",
-    "Can't pickle <function": "A process pool inside a call needs its function in a module, not in the main script.",
-    "Can't get attribute": "Move that class or function from the main script to a module of the project.",
+    ModuleNotFoundError: "Name the package in requirements.txt or uv.lock, or send its folder; see `Options`.",
+    FileNotFoundError: "A project is sent without hidden and ignored files; Options(upload=['PATH:PATH']) adds one.",
+    pickle.PicklingError: "A process pool inside a call needs its function in a module, not in the main script.",
 }
 
 
 class QueueReplaced(HeadroomError):
     """Another allocator has taken over since an outcome was read."""
+
+
+class ObjectLost(HeadroomError):
+    """The store has lost an argument or the result of a call."""
 
 
 class Reader:
@@ -86,10 +92,12 @@ class Reader:
         return JobFailed(CANCELLED, f"{self.job.name} was cancelled")
 
     def load(self, outcome: Json, subject: str) -> tuple[Outcome, int]:
-        """Also returns its size. `subject` names the call. An error that is raised is of this machine."""
+        """Also returns its size. `subject` names the call. Other errors than the two above are of this machine."""
         if outcome["ending"] == "cancelled":
             return ([], self.cancellation()), 0
         if outcome["ending"] == "failed":
+            if outcome["failure"].get("interruption") == "argument_lost":
+                raise ObjectLost(f"the store has lost an argument of {subject}")
             return ([], self._failure(outcome["failure"], subject)), 0
         if not outcome.get("objects"):
             return _unpickle(io.BytesIO(base64.b64decode(outcome["data"]))), len(outcome["data"])
@@ -98,6 +106,8 @@ class Reader:
             try:
                 self.patiently(lambda: self.job._transport.call("GET", f"{self.path}/object", file, query))
             except ApiError as error:
+                if error.status == HTTPStatus.GONE:
+                    raise ObjectLost(f"the store has lost the result of {subject}") from None
                 if error.status not in (404, 500):
                     raise
                 news = self.patiently(lambda: self.job._transport.json("GET", self.path))
@@ -111,12 +121,14 @@ class Reader:
         if known := self._start_failures.get(failure["message"] + failure["start_id"]):
             return known
         what = "no worker can start" if failure["is_of_start"] else f"{subject} has failed"
+        if failure.get("interruption"):
+            what += " after too many interruptions, of which this was the last"
         message = f"{what}: {failure['message']}"
         if failure["start_id"]:
             query = {"task": failure["task_id"], "start_id": failure["start_id"], "file": "stderr"}
             with suppress(HeadroomError):
                 message += "\n" + self.job._read_log(query)[-MAX_QUOTED_CHARS:]
-        if failure["is_of_start"] and "can't open file" in message:
+        if failure["is_of_start"] and failure["exit_code"] == USAGE_ERROR:
             message += "\nIf the image has an entrypoint, set Options(no_entrypoint=True)."
         error = JobFailed(failure["exit_code"], message.rstrip())
         if failure["is_of_start"]:
@@ -141,17 +153,15 @@ def _unpickle(file: IO[bytes]) -> Outcome:
 
 
 def _remote_error(text: str, pickled: bytes) -> BaseException:
-    # A group's own line comes before those of its members.
-    last_line = next(iter(GROUP_LINE.findall(text)), text.splitlines()[-1])
     try:
         error: BaseException = ResultUnpickler(io.BytesIO(pickled)).load()
-    except Exception:
-        error = HeadroomError(f"the function has raised what cannot be pickled: {last_line}")
+    except Exception as load_error:
+        error = HeadroomError(f"the function has raised an exception that this process cannot load: {load_error}")
 
     def with_source(frame: re.Match[str]) -> str:
         line = linecache.getline(frame[1], int(frame[2])).strip()
         return frame[0] + (f"    {line}\n" if line else "")
 
-    hints = [f"{hint}\n" for sign, hint in HINTS.items() if sign in last_line]
+    hints = [f"{hint}\n" for kind, hint in HINTS.items() if isinstance(error, kind)]
     error.__cause__ = RemoteTraceback("".join(["\n", FRAME_WITHOUT_LINE.sub(with_source, text), *hints]))
     return error

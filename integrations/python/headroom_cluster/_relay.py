@@ -2,12 +2,18 @@
 
 The calls run in a child, so that none can block this. If that dies, this process dies in the same way. Its node then
 names the cause, and the queue blames the call that it has reported last.
+
+If this process cannot go on itself, for example on a full disk, it gives its calls back and exits with `WORKER_ERROR`.
+No call is blamed then, and its next start prefers another node.
 """
 
 import base64
+import enum
+import errno
 import io
 import os
 import signal
+import socket
 import sys
 import tempfile
 import threading
@@ -17,11 +23,13 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
+from pathlib import Path
 from typing import IO, NoReturn, TypeVar
 
 from . import _sign_in
-from ._child import Child, MemoryKills
-from ._errors import ApiError, HeadroomError, Unreachable
+from ._child import SIGKILL, Child, MemoryKills
+from ._errors import ApiError, Unreachable, is_disk_full
 from ._frames import Kind
 from ._http import Json, Transport
 
@@ -37,12 +45,33 @@ FLUSH_S = 0.4
 HEARTBEAT_S = 1.0
 MAX_OUTPUT_CHARS = 256 << 10
 MAX_REPORT_BYTES = 4 << 20
-MAX_GIVEN_BACK = 10_000
 MAX_CACHED_OBJECTS = 256
 MAX_CACHED_BYTES = 4 << 30
 UPLOAD_TIMEOUT_S = 600
 UPLOAD_PAUSE_S = 5
+# After an interruption, so that a worker does not take the same call again at once.
+INTERRUPTION_PAUSE_S = 3
+# A poll of a call that takes longer means that the worker was frozen, which does not count for the call's time limit.
+MAX_POLL_S = 2.0
+MAX_MESSAGE_CHARS = 200
+MAX_NAMED_REQUIREMENTS = 5
+# As in the queue, crates/jobs/src/calls.rs.
+WORKER_ERROR = 75
 TIMED_OUT = 124
+INTERRUPTED = 125
+
+
+class Interruption(enum.Enum):
+    """Why a call has not finished although nothing is wrong with it."""
+
+    WORKER_ERROR = "worker_error"
+    DISK_FULL = "disk_full"
+    TRANSFER_FAILED = "transfer_failed"
+    ARGUMENT_LOST = "argument_lost"
+
+
+class _MemoryKill(Exception):
+    """The kernel has killed a process that a call had started, so its result may be incomplete."""
 
 
 @dataclass
@@ -51,11 +80,20 @@ class Result:
     data: bytes | IO[bytes] = b""
     since: float = field(default_factory=time.monotonic)
     next_upload: float = 0
+    stops_worker: bool = False
 
 
-def failed(call_id: int, message: str, exit_code: int = 1) -> Result:
-    failure = {"message": message, "exit_code": exit_code}
+def failed(call_id: int, message: str, exit_code: int) -> Result:
+    failure = {"message": message[:MAX_MESSAGE_CHARS], "exit_code": exit_code}
     return Result({"id": call_id, "ending": "failed", "may_retry": True, "failure": failure})
+
+
+def interrupted(call_id: int, cause: Interruption, message: str) -> Result:
+    result = failed(call_id, message, INTERRUPTED)
+    result.outcome["failure"]["interruption"] = cause.value
+    result.stops_worker = cause in (Interruption.WORKER_ERROR, Interruption.DISK_FULL)
+    print(f"a call is interrupted: {message}", file=sys.stderr, flush=True)
+    return result
 
 
 def patiently(call: Callable[[], T]) -> T:
@@ -75,7 +113,6 @@ class Relay:
         self._objects: dict[str, IO[bytes]] = {}
         self._memory_kills = MemoryKills()
         self._child: Child | None = None
-        self._given_back: deque[int] = deque(maxlen=MAX_GIVEN_BACK)
         # This guards the rest, which both threads use.
         self._changed = threading.Condition()
         self._waiting: deque[Json] = deque()
@@ -89,11 +126,19 @@ class Relay:
         self._exit_code: int | None = None
 
     def run(self) -> NoReturn:
-        if problem := os.environ.get("HEADROOM_REQUIREMENTS_PROBLEM"):
-            self._say("warning", f"the calls run without the project's packages, because a node {problem}")
-        elif self._settings["needs_environment"] and "VIRTUAL_ENV" not in os.environ:
-            sys.exit("this node's agent is older than 0.13, and cannot install requirements")
-        threading.Thread(target=self._run_calls, daemon=True).start()
+        if self._settings["requirements"]:
+            _check_packages(Path(self._settings["requirements"]))
+        try:
+            threading.Thread(target=self._run_calls, daemon=True).start()
+            exit_code = self._report_until_done()
+        except Exception:
+            traceback.print_exc()
+            exit_code = WORKER_ERROR
+        if exit_code == WORKER_ERROR:
+            time.sleep(INTERRUPTION_PAUSE_S)
+        _exit(exit_code)
+
+    def _report_until_done(self) -> int:
         began = last_report = last_call = time.monotonic()
         while True:
             with self._changed:
@@ -111,7 +156,7 @@ class Relay:
             if orders["calls"] or not is_idle:
                 last_call = last_report
             if orders["must_exit"] or (leaves or exit_code is not None) and not self._results:
-                _exit(exit_code or 0)
+                return exit_code or 0
             if self._results and is_idle:
                 time.sleep(FLUSH_S)
 
@@ -172,7 +217,8 @@ class Relay:
             stored = patiently(lambda: self._transport.json("POST", f"{self._path}/object", body=data))
         except ApiError as error:
             if time.monotonic() - result.since > UPLOAD_TIMEOUT_S:
-                return failed(result.outcome["id"], f"its result cannot be stored: {error}"[:200]).outcome
+                message = f"its result cannot be stored: {error}"
+                return interrupted(result.outcome["id"], Interruption.TRANSFER_FAILED, message).outcome
             if not result.next_upload:
                 self._say("warning", f"a result waits for room in the store: {error}")
             result.next_upload = time.monotonic() + UPLOAD_PAUSE_S
@@ -193,15 +239,22 @@ class Relay:
 
     def _run_calls(self) -> None:
         try:
-            while True:
+            while self._exit_code is None:
                 self._run_batch()
+            return
         except EOFError:
             exit_code = self._child.await_exit() if self._child else 1
             if exit_code >= 0:
-                print("the process has exited in the middle of a call", file=sys.stderr, flush=True)
+                print(f"the process has exited with {exit_code} in the middle of a call", file=sys.stderr, flush=True)
+            if exit_code == WORKER_ERROR:
+                exit_code = 1
+        except _MemoryKill:
+            print("the kernel has killed a process of a call for lack of memory", file=sys.stderr, flush=True)
+            # The node knows whose limit it was.
+            exit_code = -SIGKILL
         except BaseException:
             traceback.print_exc()
-            exit_code = 1
+            exit_code = WORKER_ERROR
         with self._changed:
             self._exit_code = exit_code or 1
             self._changed.notify_all()
@@ -212,18 +265,19 @@ class Relay:
             has_calls = self._changed.wait_for(lambda: self._waiting, FLUSH_S)
         # A thread that a call has left may print, or end the process.
         if self._child.copy_output(0):
-            self._child.kill()
-            self._child = None
+            self._kill_child()
         began = time.monotonic()
         count = 0
         while has_calls and (call := self._next_call()):
-            self._child = self._child or Child(self._command, self._say)
-            result = self._run_call(self._child, call)
+            result = self._run_call(call)
             count += 1
             with self._changed:
                 if result:
                     self._results[call["id"]] = result
                 self._running = None
+                if result and result.stops_worker:
+                    self._exit_code = WORKER_ERROR
+                    self._waiting.clear()
                 if not self._waiting:
                     self._max_calls = max(min(int(BATCH_S * count / (time.monotonic() - began)), 4 * count), 1)
                     self._changed.notify_all()
@@ -239,43 +293,65 @@ class Relay:
             self._is_cancelled = False
             return call
 
-    def _run_call(self, child: Child, call: Json) -> Result | None:
-        """`None`: it was cancelled, or is given back to the queue."""
+    def _run_call(self, call: Json) -> Result | None:
+        """`None`: it was cancelled."""
+        try:
+            self._child = self._child or Child(self._command, self._say)
+            return self._follow_call(self._child, call)
+        except OSError as error:
+            cause = Interruption.DISK_FULL if is_disk_full(error) else Interruption.WORKER_ERROR
+            self._kill_child()
+            return interrupted(call["id"], cause, f"its worker on {socket.gethostname()} cannot go on: {error}")
+        except ApiError as error:
+            self._kill_child()
+            message = f"its worker cannot get an argument: {error}"
+            if error.status == HTTPStatus.GONE:
+                return interrupted(call["id"], Interruption.ARGUMENT_LOST, message)
+            # A new leader knows the call only when the executor has submitted it again.
+            time.sleep(INTERRUPTION_PAUSE_S)
+            return interrupted(call["id"], Interruption.TRANSFER_FAILED, message)
+
+    def _follow_call(self, child: Child, call: Json) -> Result | None:
         limit_s, _, data = call["data"].partition(" ")
         child.send(Kind.CALL, base64.b64decode(data))
-        while not self._is_cancelled and time.monotonic() - self._started < float(limit_s):
+        used_s = 0.0
+        while not self._is_cancelled and used_s < float(limit_s):
+            polled = time.monotonic()
             kind, answer = child.receive(FLUSH_S) or (None, b"")
+            used_s += min(time.monotonic() - polled, MAX_POLL_S)
+            if kind is None:
+                continue
             if kind == Kind.NEED and isinstance(answer, bytes):
-                provided, text = self._provide(answer.decode(), call["objects"])
-                if provided == Kind.MISSING and call["id"] not in self._given_back:
-                    # A new leader knows the call only when the executor has submitted it again.
-                    self._given_back.append(call["id"])
-                    self._is_cancelled = True
-                else:
-                    child.send(provided, text)
-            elif kind:
-                if self._memory_kills.has_new():
-                    self._say("warning", "the kernel has killed a process that a call had started, for lack of memory")
+                child.send(Kind.PATH, self._provide(answer.decode(), call["objects"]))
+            elif self._memory_kills.has_new():
+                self._kill_child()
+                raise _MemoryKill
+            elif kind == Kind.RAISED_ON_FULL_DISK:
+                raise OSError(errno.ENOSPC, "the call has raised an exception while the node's disk was full")
+            else:
                 ending = "returned" if kind == Kind.RETURNED else "raised"
                 return Result({"id": call["id"], "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}, answer)
-        child.kill()
-        self._child = None
+        self._kill_child()
         return None if self._is_cancelled else failed(call["id"], f"it has exceeded its {limit_s} s", TIMED_OUT)
 
-    def _provide(self, sha256: str, uris: list[str]) -> tuple[Kind, bytes]:
+    def _kill_child(self) -> None:
+        if self._child:
+            self._child.kill()
+            self._child = None
+        # Those are not the next call's.
+        self._memory_kills.has_new()
+
+    def _provide(self, sha256: str, uris: list[str]) -> bytes:
+        """Returns the path of the object."""
         file = self._objects.pop(sha256, None)
         if file is None:
             self._trim_objects()
             query = {"uri": next(uri for uri in uris if uri.endswith(sha256))}
             file = into = tempfile.TemporaryFile(dir=".")
-            try:
-                patiently(lambda: self._transport.call("GET", f"{self._path}/object", into, query))
-            except HeadroomError as error:
-                file.close()
-                return Kind.MISSING, str(error).encode()
+            patiently(lambda: self._transport.call("GET", f"{self._path}/object", into, query))
             file.flush()
         self._objects[sha256] = file
-        return Kind.PATH, f"/proc/{os.getpid()}/fd/{file.fileno()}".encode()
+        return f"/proc/{os.getpid()}/fd/{file.fileno()}".encode()
 
     def _trim_objects(self) -> None:
         """The objects that were used last stay."""
@@ -285,6 +361,24 @@ class Relay:
                 self._objects.pop(sha256).close()
             else:
                 kept_bytes += file.tell()
+
+
+def _check_packages(requirements: Path) -> None:
+    """Exits unless the node has built the environment, or has all that it would have."""
+    problem = os.environ.get("HEADROOM_REQUIREMENTS_PROBLEM")
+    if not problem and "VIRTUAL_ENV" in os.environ:
+        return
+    # Its imports would slow down every start.
+    from ._requirements import unmet_requirements
+
+    problem = problem or "this node's agent is older than 0.13, and cannot install requirements"
+    unmet = unmet_requirements(requirements)
+    if unmet:
+        sys.exit(
+            f"{problem}\nThe packages of the node do not suffice: {'; '.join(unmet[:MAX_NAMED_REQUIREMENTS])}.\n"
+            "To run with them all the same, use Options(directory='.', requirements=False)."
+        )
+    print(f"{problem}\nThe packages of the node satisfy {requirements}.", file=sys.stderr, flush=True)
 
 
 def _connect(addresses_of_client: str) -> Transport:

@@ -2,21 +2,31 @@
 
 import faulthandler
 import io
+import json
 import operator
 import os
 import pickle
+import shutil
 import sys
 import traceback
 from contextlib import suppress
+from pkgutil import get_data
 from typing import IO
 
 import cloudpickle
 
-from ._errors import HeadroomError
+from ._errors import HeadroomError, is_disk_full
 from ._frames import Kind, read_exactly, read_header, write_frame
+from ._left_out import LeftOutFiles
 from ._pickling import WorkerFiles, unpack
 
 PACKAGE = os.path.dirname(__file__)
+# In this package, as the workers get it.
+LEFT_OUT_FILE = "left_out.json"
+# Not every library passes ENOSPC on, so with less free space than this, any exception may be the disk's.
+FULL_DISK_BYTES = 1 << 20
+# With more free space than this, ENOSPC is of another file system, or the call writes too much.
+LOW_DISK_BYTES = 1 << 30
 
 
 def run(from_relay: int, to_relay: int, *, folder: str) -> None:
@@ -36,16 +46,16 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
 
     def open_object(sha256: str) -> IO[bytes]:
         write_frame(answers, Kind.NEED, sha256.encode())
-        kind, text = read()
-        if kind == Kind.MISSING:
-            raise HeadroomError(f"the worker cannot get an argument: {text.decode()}")
-        return open(text, "rb")
+        _, path = read()
+        return open(path, "rb")
 
     WorkerFiles.sandbox = os.getcwd()
     WorkerFiles.open_object = open_object
     folder = os.path.abspath(folder)
     own_pid = os.getpid()
     faulthandler.enable()
+    left_out = json.loads(get_data("headroom_cluster", LEFT_OUT_FILE) or b"")
+    LeftOutFiles(WorkerFiles.sandbox, left_out).guard_this_process()
     while True:
         _, data = read()
         sys.argv = [""]
@@ -84,12 +94,20 @@ def _call(data: bytes, result: IO[bytes]) -> Kind:
             frames = frames.tb_next
         text = "".join(traceback.format_exception(type(error), error, frames))
         result.write(pickle.dumps((text, _pickle_error(error))))
+        if _is_caused_by_full_disk(error):
+            return Kind.RAISED_ON_FULL_DISK
         return Kind.RAISED_TO_RETRY if isinstance(error, retried) else Kind.RAISED
     return Kind.RETURNED
 
 
+def _is_caused_by_full_disk(error: BaseException) -> bool:
+    with suppress(OSError):
+        free_bytes = shutil.disk_usage(WorkerFiles.sandbox).free
+        return free_bytes < (LOW_DISK_BYTES if is_disk_full(error) else FULL_DISK_BYTES)
+    return False
+
+
 def _pickle_error(error: BaseException) -> bytes:
-    """Empty if it has no pickle."""
     readable = b""
     for candidate in (error, _WithoutInit(error)):
         with suppress(Exception):
@@ -98,7 +116,8 @@ def _pickle_error(error: BaseException) -> bytes:
             readable = readable or pickled
             if str(copy) == str(error):
                 return pickled
-    return readable
+    summary = traceback.format_exception_only(type(error), error)[-1].strip()
+    return readable or pickle.dumps(HeadroomError(f"the function has raised what cannot be pickled: {summary}"))
 
 
 class _WithoutInit:

@@ -9,6 +9,8 @@ import sys
 
 # Among the folders of the import order, it stands for the standard library.
 STANDARD_LIBRARY = "/stdlib"
+# In the ZIP file, this package has a folder with the packages that must not hide those of the calls.
+RELAY_PACKAGES = "relay"
 
 
 def main() -> None:
@@ -21,6 +23,7 @@ def main() -> None:
     # A function may change the working directory.
     sys.path[0] = bundle = os.path.abspath(bundle)
     if not pipes:
+        sys.path.insert(1, os.path.join(bundle, "headroom_cluster", RELAY_PACKAGES))
         from headroom_cluster._relay import Relay
 
         Relay([sys.executable, bundle, settings_json], settings).run()

@@ -14,12 +14,13 @@ from pathlib import Path
 import cloudpickle
 
 from ._client import Client, Pool
-from ._errors import ApiError, HeadroomError, warn
+from ._errors import ApiError, HeadroomError
 from ._inputs import Inputs
 from ._job import Job
 from ._options import Options
-from ._project import find_project, requirements_in
-from ._worker import STANDARD_LIBRARY
+from ._project import find_project, requirements_in, unsent_paths
+from ._runner import LEFT_OUT_FILE
+from ._worker import RELAY_PACKAGES, STANDARD_LIBRARY
 
 BUNDLE = ".headroom-worker.zip"
 DEFAULT_PYTHON = ["python3"]
@@ -72,10 +73,17 @@ class Workers:
                     self._folder = Path.cwd().resolve().relative_to(project).as_posix()
                     return inputs
             except OSError as error:
-                warn(f"the calls run without this project's files and packages: {error}")
+                raise HeadroomError(
+                    f"cannot read the project of the working directory: {error}; name that path in .gitignore, "
+                    "or send no project with Options(requirements=False)"
+                ) from error
             if options.directory is not None:
                 options = dataclasses.replace(options, requirements=requirements_in(Path(options.directory)))
         return Inputs(self._client._transport, options)
+
+    @cached_property
+    def _unsent_paths(self) -> list[str]:
+        return unsent_paths(self.inputs.directory, self.inputs.left_out)
 
     def start(self) -> Job:
         if not self._client._cluster_has("has_pools"):
@@ -98,7 +106,7 @@ class Workers:
             "import_order": _import_order(self.inputs.directory),
             "folder": self._folder,
             "is_lent": self._is_lent,
-            "needs_environment": is_named,
+            "requirements": self.inputs.requirements,
             "addresses": self._client._transport.addresses,
         }
         # The time limit is for each call.
@@ -109,7 +117,7 @@ class Workers:
             self.inputs,
             name=self._name,
             outputs=[],
-            files={BUNDLE: _bundle()},
+            files={BUNDLE: _bundle(self._unsent_paths)},
             array=self.count,
             pool=Pool(self._away_s, {"python": version, "is_optional": not is_named}),
         )
@@ -127,14 +135,23 @@ def _import_order(directory: Path | None) -> list[str]:
     return list(dict.fromkeys([*order, STANDARD_LIBRARY, "."]))
 
 
-def _bundle() -> io.BytesIO:
-    """So the node needs no package, and has the same versions of these two."""
+def _bundle(unsent: list[str]) -> io.BytesIO:
+    """So the node needs no package, and has the same versions of these."""
     file = io.BytesIO()
     with zipfile.ZipFile(file, "w") as bundle:
         own = resources.files("headroom_cluster")
         # Without the time, equal bundles are one file in the store.
         bundle.writestr(zipfile.ZipInfo("__main__.py"), own.joinpath("_worker.py").read_bytes())
-        for package, sources in {"headroom_cluster": own, "cloudpickle": resources.files(cloudpickle)}.items():
+        bundle.writestr(zipfile.ZipInfo(f"headroom_cluster/{LEFT_OUT_FILE}"), json.dumps(unsent))
+        # A call may have an executor of its own, and gets this package from its worker's bundle.
+        bundled = own / RELAY_PACKAGES / "packaging"
+        packaging = bundled if bundled.is_dir() else resources.files("packaging")
+        packages = {
+            "headroom_cluster": own,
+            "cloudpickle": resources.files(cloudpickle),
+            f"headroom_cluster/{RELAY_PACKAGES}/packaging": packaging,
+        }
+        for package, sources in packages.items():
             for source in sources.iterdir():
                 if source.name.endswith(".py"):
                     bundle.writestr(zipfile.ZipInfo(f"{package}/{source.name}"), source.read_bytes())

@@ -3,7 +3,8 @@
     with joblib.parallel_config("headroom"):
         search.fit(X, y)
 
-`parallel_config("headroom", executor=executor)` uses that executor. Otherwise all calls share one with the defaults.
+`parallel_config("headroom", executor=executor)` uses that executor. Otherwise all calls share one with the defaults,
+which is replaced when the project has changed since the last call of `Parallel`.
 With `constant_arguments=True`, a large argument is read once for each call of `Parallel`, and later changes are missed.
 """
 
@@ -11,6 +12,7 @@ import copy
 import functools
 import math
 import queue
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -23,14 +25,38 @@ from joblib.parallel import AutoBatchingMixin, BatchedCalls, Parallel, ParallelB
 from ._calls import Call
 from ._executor import Executor
 from ._pickling import Deferred, Packer, apply_to_copies
+from ._project import project_state
 
 # A function with its positional and keyword arguments.
 Item = tuple[Callable[..., Any], tuple[Any, ...], dict[str, Any]]
 
 
-@functools.cache
-def _default_executor() -> Executor:
-    return Executor()
+class _DefaultExecutor:
+    """With joblib's own backend, calls read the files as they are now. An executor sends them only once."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._executor: Executor | None = None
+        self._state: object = None
+
+    def get(self) -> Executor:
+        return self._executor or self.refresh()
+
+    def refresh(self) -> Executor:
+        """An executor that is replaced finishes its calls, and then its job."""
+        with self._lock:
+            try:
+                state: object = (project_state(), list(sys.path))
+            except OSError:
+                # A file has vanished meanwhile, or the new executor reports it.
+                state = object()
+            if self._executor is None or state != self._state:
+                self._executor = Executor()
+                self._state = state
+            return self._executor
+
+
+_default_executor = _DefaultExecutor()
 
 
 def _fail(error: BaseException) -> None:
@@ -96,13 +122,17 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         self, executor: Executor | None = None, *, constant_arguments: bool = False, **settings: object
     ) -> None:
         super().__init__(**settings)
-        self._executor = executor or _default_executor()
+        self._named_executor = executor
         self._constant_arguments = constant_arguments
         self._lock = threading.Lock()
         self._packer: Packer | None = None
         self._max_sent = math.inf
         self._sent: set[Future[Any]] = set()
         self._held: deque[Call] = deque()
+
+    @property
+    def _executor(self) -> Executor:
+        return self._named_executor or _default_executor.get()
 
     def configure(self, n_jobs: int | None = None, parallel: object = None, **settings: object) -> int:
         count: int = super().configure(n_jobs, parallel, **settings)
@@ -123,6 +153,8 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     def start_call(self) -> None:
         """The data may have changed since the last call of `Parallel`."""
         self._packer = None
+        if self._named_executor is None:
+            _default_executor.refresh()
 
     def stop_call(self) -> None:
         with self._lock:

@@ -9,6 +9,12 @@ fn start() -> ReferenceCluster {
 }
 
 fn start_with(agent_settings: &str) -> ReferenceCluster {
+    let mut cluster = start_without_nodes();
+    cluster.join_both(agent_settings);
+    cluster
+}
+
+fn start_without_nodes() -> ReferenceCluster {
     let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
     let installed = [
         (Path::new(&client), "/mnt/client"),
@@ -16,7 +22,6 @@ fn start_with(agent_settings: &str) -> ReferenceCluster {
     ];
     let mut cluster = ReferenceCluster::without_nodes(&installed).expect("these tests need root");
     cluster.claimed_cpus = 5;
-    cluster.join_both(agent_settings);
     let invitation = cluster.operator().out("headroom invite --person ann");
     let ann = cluster.laptop.shell("ann");
     ann.out(&format!("rm -r .config; echo PATH=/mnt/client/venv/bin:/usr/bin >> .profile; cat > invitation <<'END'\n{invitation}\nEND"));
@@ -106,6 +111,84 @@ fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
     assert!(done.out.contains("sizes 0 100000 200000 300000"), "{done:?}");
     cluster.operator().out("headroom wait 1");
     cluster.operator().until("test -z \"$(ls /srv/state/calls)\"");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_call_moves_away_from_a_node_whose_disk_is_full() {
+    let mut cluster = start_without_nodes();
+    cluster.nodes[0]
+        .shell("root")
+        .out("mkdir /srv/state; mount -t tmpfs -o size=600m,mode=711 small /srv/state");
+    // Otherwise the node may preempt the workers before they write.
+    cluster.join(0, "lent_disk_floor_mib = 0");
+    // Their workers get ENOSPC for a result, for an argument, and in the function itself.
+    let mut calls =
+        cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/full_disk.py");
+    calls.wait_for_output("all wait", LONG);
+    cluster.join(1, "");
+    cluster.nodes[0].shell("root").out(
+        "free_kib=$(df --output=avail /srv/state | tail -1); fallocate -l $((free_kib - 100))K /srv/state/filler
+         touch /mnt/go",
+    );
+    let done = calls.done_within(LONG);
+    assert!(done.out.contains("sizes 3000000 3000000 3000000\non node2 node2 node2"), "{done:?}");
+    cluster.operator().out("headroom wait 1; headroom wait 2; headroom wait 3");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn a_call_runs_again_if_the_store_loses_its_argument_or_its_result() {
+    let cluster = start();
+    let program = "import os, time, headroom_cluster
+def produce():
+    print('waits')
+    while not os.path.exists('/mnt/go'): time.sleep(0.1)
+    return bytes(7_000_000)
+with headroom_cluster.Executor(1) as executor:
+    futures = executor.submit(produce), executor.submit(len, bytes(5_000_000))
+    print('sizes', len(futures[0].result()), futures[1].result())
+";
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("lost.py", program);
+    let mut calls = ann.spawn("exec python -u lost.py");
+    calls.wait_for_output("waits", LONG);
+    let operator = cluster.operator();
+    let remove_large = "rm $(find /srv/state/inputs -type f -size +4M)";
+    operator.until("test $(cat /srv/state/calls/* | grep -c submit) = 2");
+    calls.signal(Signal::SIGSTOP);
+    operator.out(remove_large);
+    cluster.nodes[0].shell("root").out("touch /mnt/go");
+    operator.until("test $(cat /srv/state/calls/* | grep -c finish) = 2");
+    operator.out(remove_large);
+    calls.signal(Signal::SIGCONT);
+    let done = calls.done_within(LONG);
+    assert!(done.out.contains("sizes 7000000 5000000"), "{done:?}");
+    operator.out("headroom wait 1");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn logs_raise_if_a_part_of_the_output_cannot_be_read() {
+    let mut cluster = start_without_nodes();
+    cluster.join(0, "log_file_mib = 1\nlog_files = 2");
+    let last_line = |job: &str| {
+        format!(
+            "python -c 'import headroom_cluster as h
+try: print(\"whole\", h.Client().job(\"{job}\").logs().split()[-1])
+except h.IncompleteLog as error: print(\"part\", error.text.split()[-1])'"
+        )
+    };
+    let ann = cluster.laptop.shell("ann");
+    cluster.login.shell("ann").out(
+        "headroom run --queue -n short seq 100000; headroom run --queue -n long seq 1000000
+         headroom wait short; headroom wait long",
+    );
+    assert_eq!(ann.out(&last_line("short")), "whole 100000");
+    assert_eq!(ann.out(&last_line("long")), "part 1000000");
+    cluster.operator().until("grep -rq 99999 /srv/state/inputs");
+    cluster.destroy(0);
+    assert_eq!(cluster.laptop.shell("ann").out(&last_line("short")), "part 100000");
 }
 
 /// The cluster has no route to PyPI, so its operator names an index.

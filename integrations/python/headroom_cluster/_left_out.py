@@ -1,0 +1,125 @@
+"""Fails a call that searches or lists files which its caller has and its worker lacks.
+
+Opening such a file fails by itself. But `glob` and `os.walk` take a missing folder for an empty one, and nothing shows
+that a folder is partial. Python's audit events report these searches, whichever module makes them.
+"""
+
+import fnmatch
+import glob
+import os
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from types import FrameType
+from typing import Any
+
+from ._errors import HeadroomError
+
+LISTING_EVENTS = ("os.listdir", "os.scandir")
+EVENTS = frozenset((*LISTING_EVENTS, "glob.glob/2", "pathlib.Path.glob", "pathlib.Path.rglob"))
+# They list folders for their callers.
+PATH_PACKAGES = ("os", "pathlib", "glob")
+# A module that is missing fails its import.
+IMPORT_PACKAGES = ("importlib", "_frozen_importlib_external", "pkgutil")
+
+
+@dataclass
+class _Node:
+    children: dict[str, "_Node"] = field(default_factory=dict)
+    is_left_out: bool = False
+    is_folder: bool = True
+
+
+class LeftOutFiles:
+    """`paths` are absolute or relative to the sandbox. Those of folders end with a slash."""
+
+    def __init__(self, sandbox: str, paths: Iterable[str]) -> None:
+        self._sandbox = sandbox
+        self._root = _Node()
+        for path in paths:
+            node = self._root
+            for name in PurePosixPath(sandbox, path).parts[1:]:
+                node = node.children.setdefault(name, _Node())
+            node.is_left_out = True
+            node.is_folder = path.endswith("/")
+
+    def guard_this_process(self) -> None:
+        def on_event(event: str, arguments: tuple[Any, ...]) -> None:
+            if event in EVENTS:
+                self._check(event, arguments, sys._getframe().f_back)
+
+        if self._root.children:
+            sys.addaudithook(on_event)
+
+    def _check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
+        try:
+            search = _search_of(event, arguments)
+            if search is None:
+                return
+            folder = os.path.abspath(search.folder)
+        except (OSError, TypeError):
+            # The function itself reports a wrong argument, or a working directory that is gone.
+            return
+        pattern = os.path.normpath(os.path.join(glob.escape(folder), search.pattern))
+        missing = next(_missing(self._root, "/", PurePosixPath(pattern).parts[1:]), None)
+        if missing is None or (event in LISTING_EVENTS and self._is_harmless_listing(folder, caller)):
+            return
+        if PurePosixPath(missing).is_relative_to(self._sandbox):
+            name = os.path.relpath(missing, self._sandbox)
+            raise HeadroomError(
+                f"the call searches files that were not sent to its worker, such as {name}; "
+                f"send them with Options(upload=['{name}:{name}']), or search where none is left out"
+            )
+        raise HeadroomError(f"the call searches {missing}, which only its caller has; use a relative path")
+
+    def _is_harmless_listing(self, folder: str, caller: FrameType | None) -> bool:
+        while caller and _package_of(caller) in PATH_PACKAGES:
+            if _package_of(caller) == "glob" or caller.f_code.co_name in ("glob", "rglob"):
+                # The pattern was checked.
+                return True
+            caller = caller.f_back
+        if caller is None or _package_of(caller) in IMPORT_PACKAGES:
+            return True
+        is_users_code = _package_of(caller) == "__main__" or caller.f_code.co_filename.startswith(self._sandbox)
+        # Libraries look for plug-ins there.
+        return folder in sys.path and not is_users_code
+
+
+@dataclass(frozen=True)
+class _Search:
+    folder: str
+    pattern: str
+
+
+def _search_of(event: str, arguments: tuple[Any, ...]) -> _Search | None:
+    """`None`: it starts from a file descriptor."""
+    if event in LISTING_EVENTS:
+        (folder,) = arguments
+        return None if isinstance(folder, int) else _Search(os.fsdecode(folder or "."), "*")
+    if event == "glob.glob/2":
+        pattern, is_recursive, folder, descriptor = arguments
+        pattern = os.fsdecode(pattern) if is_recursive else os.fsdecode(pattern).replace("**", "*")
+        return _Search(os.fsdecode(folder or "."), pattern) if descriptor is None else None
+    folder, pattern = map(os.fsdecode, arguments)
+    return _Search(folder, f"**/{pattern}" if event == "pathlib.Path.rglob" else pattern)
+
+
+def _missing(node: _Node, path: str, pattern: Sequence[str]) -> Iterator[str]:
+    """The paths that were left out, and that the pattern would match or look into."""
+    # An upload or a call may have made it, and a link may lead to a shared file system.
+    if node.is_left_out and (node.is_folder or not pattern) and not os.path.exists(path):
+        yield path
+    if not pattern:
+        return
+    first, *rest = pattern
+    if first == "**":
+        yield from _missing(node, path, rest or ["*"])
+        rest = list(pattern)
+    for name in fnmatch.filter(node.children, first):
+        if first.startswith(".") or not name.startswith("."):
+            yield from _missing(node.children[name], os.path.join(path, name), rest)
+
+
+def _package_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
