@@ -79,10 +79,14 @@ class Jobs(unittest.TestCase):
         with self.assertWarnsRegex(UserWarning, "leaves out env/"):
             line = "[ $HEADROOM_INDEX = 0 ] || ls > r"
             job = Client().submit(line, Options(directory="app"), outputs=["r"], array=2)
-        job.wait()
+        self.assertRaisesRegex(JobFailed, "it wrote no r", job.wait)
         with self.assertRaisesRegex(IncompleteResults, "-0 on node.: r: the task has written nothing") as raised:
             job.fetch("some")
         self.assertEqual(raised.exception.fetched, [Path("some/1/r")])
+
+        job = Client().submit(line, optional_outputs=["r"], array=2)
+        job.wait()
+        self.assertEqual(job.fetch("optional"), [Path("optional/1/r")])
         self.assertRaisesRegex(HeadroomError, "written nothing", job.read_result, "r", io.BytesIO(), index=0)
 
     def test_a_result_writes_only_to_its_own_path(self) -> None:

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use headroom_client::exit_code::NO_PROGRAM;
 use headroom_proto::v1::{
-    ExitCause, GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, TaskAttempt, Verdict,
+    ExitCause, GetJobRequest, JobRecord, JobSelector, JobState, ReadLogRequest, TaskAttempt,
+    Verdict,
 };
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};

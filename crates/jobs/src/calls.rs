@@ -18,8 +18,9 @@ pub use output::{Output, Text};
 use crate::{
     attempt::Cause,
     job::pool::{Demand, FailedWorker, WorkerId, Workers},
+    verdict::{self, Interruption, Verdict},
 };
-use headroom_allocator_core::{tasks::Reason, time::Time};
+use headroom_allocator_core::time::Time;
 use health::Health;
 use interruptions::Interruptions;
 use messages::bytes_of;
@@ -36,13 +37,14 @@ const WORKER_ERROR_EXIT_CODE: u32 = 75;
 
 /// Whether the cluster has caused the failure of a worker.
 fn interruption_of(worker: &FailedWorker) -> Option<CallInterruption> {
-    match (worker.attempt.reason, worker.attempt.cause) {
-        (Reason::StateDirectoryFull, _) | (_, Some(Cause::NoSpace)) => {
-            Some(CallInterruption::DiskFull)
-        }
-        (_, Some(Cause::InputUnavailable)) => Some(CallInterruption::TransferFailed),
-        _ if worker.exit_code == WORKER_ERROR_EXIT_CODE => Some(CallInterruption::WorkerError),
-        _ => None,
+    match worker.attempt.verdict {
+        Verdict::Interrupted(Interruption::DiskFull) => Some(CallInterruption::DiskFull),
+        Verdict::Interrupted(Interruption::NodeNotReady) => match worker.attempt.cause {
+            Some(Cause::InputUnavailable) => Some(CallInterruption::TransferFailed),
+            _ => Some(CallInterruption::DiskFull),
+        },
+        Verdict::Interrupted(_) => Some(CallInterruption::WorkerLost),
+        _ => (worker.exit_code == WORKER_ERROR_EXIT_CODE).then_some(CallInterruption::WorkerError),
     }
 }
 
@@ -483,7 +485,8 @@ impl Queue {
                 continue;
             };
             // The limit is for the worker, and earlier calls have used a part of it.
-            let is_excused = attempt.reason == Reason::MaxCompletionTime && worker.has_finished_any;
+            let is_excused = attempt.verdict == Verdict::Failed(verdict::Failure::TimeLimit)
+                && worker.has_finished_any;
             match Vec::from_iter(worker.calls.iter().copied())[..] {
                 [] if !worker.has_finished_any => self.health.note_failed_start(now, failure),
                 _ if failure.interruption.is_some() => self.interrupt_calls(now, *id, &failure),

@@ -153,8 +153,6 @@ fn of_cluster(attempt: &Attempt, findings: Findings) -> Option<Verdict> {
 fn of_program(attempt: &Attempt, spec: &TaskSpec, findings: Findings) -> Verdict {
     let has_exited_with_0 = attempt.state == TaskState::Finished;
     let died_by = |signal: Option<i32>| signal.is_some() && attempt.signal == signal;
-    // A worker fails the call that has lost a process, and then goes on with others.
-    let has_lost_process = attempt.usage.memory_kills > 0 && !(spec.is_pool && has_exited_with_0);
     let failure = match attempt.reason {
         Reason::MaxCompletionTime => Failure::TimeLimit,
         Reason::MemoryLimit => Failure::MemoryLimit,
@@ -162,7 +160,7 @@ fn of_program(attempt: &Attempt, spec: &TaskSpec, findings: Findings) -> Verdict
         _ if attempt.cause == Some(Cause::DiskLimit) => Failure::DiskLimit,
         _ if died_by(spec.time_limit_signal) => Failure::TimeLimit,
         _ if died_by(spec.requeue_signal) => return Verdict::Interrupted(Interruption::Requeued),
-        _ if has_lost_process => Failure::MemoryLimit,
+        _ if attempt.usage.memory_kills > 0 => Failure::MemoryLimit,
         Reason::LaunchFailed => Failure::CannotStart,
         _ if attempt.mpi_abort.is_some() => Failure::MpiAbort,
         _ if attempt.exit_code == Some(checkpoint::EXIT_CODE) && spec.checkpoint.is_some() => {

@@ -65,6 +65,7 @@ class Client:
         *,
         name: str | None = None,
         outputs: Sequence[str] = (),
+        optional_outputs: Sequence[str] = (),
         files: Mapping[str, IO[bytes]] | None = None,
         array: int | None = None,
         checkpoint: str | None = None,
@@ -72,15 +73,25 @@ class Client:
         """Queues a job, which goes on without this process.
 
         `command` is a line for the shell, or a program with its arguments. `outputs` are the paths that `Job.fetch`
-        gets. The tasks find `files` under their names. With `array`, that many tasks run, with HEADROOM_INDEX from 0.
+        gets. A task fails if it does not write one of them, but may leave out `optional_outputs`. The tasks find
+        `files` under their names. With `array`, that many tasks run, with HEADROOM_INDEX from 0.
         """
         options = options or Options()
         outputs = [outputs] if isinstance(outputs, str) else list(outputs)
+        optional_outputs = [optional_outputs] if isinstance(optional_outputs, str) else list(optional_outputs)
         if array is not None and array < 1:
             raise ValueError(f"an array needs at least one task, not {array}")
         with closing(Inputs(self._transport, options)) as inputs:
             return self._submit(
-                command, options, inputs, name=name, outputs=outputs, files=files, array=array, checkpoint=checkpoint
+                command,
+                options,
+                inputs,
+                name=name,
+                outputs=outputs + optional_outputs,
+                optional_outputs=optional_outputs,
+                files=files,
+                array=array,
+                checkpoint=checkpoint,
             )
 
     def _cluster_has(self, field: str) -> bool:
@@ -108,6 +119,7 @@ class Client:
         outputs: list[str],
         files: Mapping[str, IO[bytes]] | None,
         array: int | None,
+        optional_outputs: Sequence[str] = (),
         name: str | None = None,
         checkpoint: str | None = None,
         pool: Pool | None = None,
@@ -150,7 +162,7 @@ class Client:
         if pool:
             described["is_pool"] = True
             job_description["lease_ms"] = round(min(pool.away_s, 3e9) * 1000)
-        specification = {
+        specification: Json = {
             "name": name or f"python-{uuid.uuid4().hex[:10]}",
             "request_id": str(uuid.uuid4()),
             "role": options.role,
@@ -159,6 +171,9 @@ class Client:
             "outputs": outputs,
             "job": job_description,
         }
+        # An older allocator refuses the field.
+        if optional_outputs:
+            specification["optional_outputs"] = list(optional_outputs)
         request: Json = {"specification": specification}
         if options._is_guaranteed() and self._only_lends():
             request["only_guaranteed"] = True

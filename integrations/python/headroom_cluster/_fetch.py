@@ -93,6 +93,7 @@ class Fetch:
                     files[task] += copied.fetched
                 else:
                     files[task] += copied
+        missing = [it for it in missing if it.absent not in self._job.get("optional_outputs", [])]
         missing += map(Missing, _gaps(tasks))
         if self._job["kind"] == "JOB_KIND_GANG":
             # In most gangs, one rank writes the results.

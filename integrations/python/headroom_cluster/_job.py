@@ -15,6 +15,7 @@ from ._http import Json, Transport
 from ._results import RECURRING_KINDS, ResultReader, Results, why_missing
 
 FINAL_STATES = ("JOB_STATE_SUCCEEDED", "JOB_STATE_FAILED", "JOB_STATE_CANCELLED")
+CANNOT_START_EXIT_CODE = 125
 MAX_WAIT_S = 5.0
 MAX_QUOTED_CHARS = 2000
 MAX_QUOTED_NODES = 5
@@ -75,6 +76,8 @@ class Job:
                 return
             if record["state"] in FINAL_STATES:
                 raise self._failure(record, found["job"])
+            if cause := found.get("failed_dependency"):
+                raise JobFailed(CANNOT_START_EXIT_CODE, f"{self.name} {cause}")
             if time.monotonic() >= deadline:
                 raise TimeoutError(f"{self.name} has not finished within {timeout} s")
             # It may wait for ever, for example if it is too large for every node.
@@ -197,8 +200,9 @@ class Job:
         if problem:
             message = f"{self.name} has failed: {problem}"
         elif attempt and (record["state"] == "JOB_STATE_FAILED" or attempt["state"] == "TASK_STATE_ERROR"):
-            how = attempt["message"] or f"exit code {result['exit_code']}"
-            message = f"{attempt['task_id']} has failed on {attempt['hostname']}: {how}"
+            place = f" on {attempt['hostname']}" if attempt["hostname"] else ""
+            how = attempt.get("description", "has failed")
+            message = "; ".join(filter(None, [f"{attempt['task_id']}{place} {how}", attempt.get("advice")]))
             try:
                 message += "\n" + self._read_log({"task": attempt["task_id"], "file": "stderr"})[-MAX_QUOTED_CHARS:]
             except HeadroomError:

@@ -151,12 +151,11 @@ impl Failure {
         exit_code: u32,
         interruption: Option<CallInterruption>,
     ) -> Self {
-        let Attempt { task_id, hostname, message, .. } = attempt;
-        let detail: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
-        let message = format!("{task_id} {} on {hostname}: {detail}", attempt.describe());
+        let Attempt { task_id, hostname, .. } = attempt;
+        let message = format!("{task_id} on {hostname} {}", attempt.explain());
         let handle = if attempt.has_sandbox() { attempt.handle } else { None };
         Self {
-            message: message.trim_end_matches([':', ' ']).to_owned(),
+            message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
             exit_code,
             task_id: task_id.clone(),
             start_id: handle.map(|it| it.to_string()).unwrap_or_default(),

@@ -73,7 +73,12 @@ fn report_interruption(queue: &mut Queue, now: Time, worker: WorkerId, cause: Ca
 
 fn exit_with(queue: &mut Queue, now: Time, id: WorkerId, exit_code: u32, cause: Option<Cause>) {
     let attempt = Attempt::new("pool-0".into(), FrameworkId::from_number(1), TaskState::Failed, 0);
-    let failures = vec![FailedWorker { id, attempt: Attempt { cause, ..attempt }, exit_code }];
+    let verdict = match cause {
+        Some(_) => Verdict::Interrupted(Interruption::NodeNotReady),
+        None => Verdict::Failed(verdict::Failure::ExitCode),
+    };
+    let attempt = Attempt { cause, verdict, ..attempt };
+    let failures = vec![FailedWorker { id, attempt, exit_code }];
     queue.observe(now, Workers { failures, ..Workers::default() });
 }
 

@@ -7,7 +7,7 @@ use crate::{
     backoff,
     context::Now,
     task::{Outcome, Phase},
-    verdict::{Failure, Verdict},
+    verdict::{Failure, Interruption, Verdict},
 };
 use std::time::Duration;
 
@@ -116,7 +116,13 @@ pub(crate) fn note_start(job: &mut Job, position: usize) {
 
 /// Has a worker wait for its next start. The queue bounds the starts that fail.
 pub(crate) fn settle(job: &mut Job, now: Now, position: usize, attempt: &Attempt, ran: Duration) {
-    if attempt.is_failure() && job.controller.pool.failures.len() < MAX_FAILURES {
+    // The queue learns of other interruptions from the workers that have exited. These can repeat at every start.
+    let is_node_unfit = matches!(
+        attempt.verdict,
+        Verdict::Interrupted(Interruption::DiskFull | Interruption::NodeNotReady)
+    );
+    if (attempt.is_failure() || is_node_unfit) && job.controller.pool.failures.len() < MAX_FAILURES
+    {
         let stored = job.attempts.of_task(&attempt.task_id).find(|it| it.handle == attempt.handle);
         let earlier =
             stored.map_or_else(|| job.attempts.starts_of(&attempt.task_id), |it| it.earlier_starts);

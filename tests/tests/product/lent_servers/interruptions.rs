@@ -164,7 +164,9 @@ fn an_outage_of_the_allocator_only_pauses_such_a_task_and_no_other() {
     let ann = cluster.login.shell("ann");
     let script = "echo ready; until [ -e /mnt/shared/stop ]; do sleep 0.1; done";
     for (job, node) in [("shared", "node1"), ("private", "node2")] {
-        ann.out(&format!("headroom run --queue -n {job} --constraint @hostname={node} sh -c '{script}' {job}"));
+        ann.out(&format!(
+            "headroom run --queue -n {job} --constraint @hostname={node} sh -c '{script}' {job}"
+        ));
         ann.until(&format!("headroom logs {job} | grep ready"));
     }
     cluster.kill_allocator();

@@ -1,5 +1,6 @@
 //! The package in `integrations/python`, on a laptop that has no `headroom`.
 
+use super::incomplete::{self, Planted};
 use headroom_tests::{Allocators, LONG, ReferenceCluster, Started, wait_until};
 use nix::sys::signal::Signal;
 use std::{env, path::Path, process::Command};
@@ -49,6 +50,23 @@ fn the_python_client_passes_its_tests() {
     let client = client.done_within(2 * LONG);
     let files = files.done_within(2 * LONG);
     assert_eq!((client.code, files.code), (0, 0), "{}\n{}", client.err, files.err);
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
+fn python_names_the_cause_of_each_incomplete_pipeline() {
+    let cluster = start();
+    // Bob has both clients.
+    let bob = cluster.laptop.shell("bob");
+    incomplete::submit_pipelines(bob);
+    for Planted { name, words, .. } in incomplete::PLANTED {
+        for job in [name.to_owned(), format!("{name}-third")] {
+            let wait = format!("import headroom_cluster as h; h.Client().job(\"{job}\").wait()");
+            let done = bob.run(&format!("/mnt/client/venv/bin/python -c '{wait}'"));
+            let error = done.err.split_once("JobFailed: ").unwrap_or_default().1;
+            assert!(error.contains(words), "{job}: {done:?}");
+        }
+    }
 }
 
 #[test]
