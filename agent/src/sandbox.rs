@@ -7,4 +7,5 @@ pub mod content;
 pub mod fetcher;
 pub mod removal;
 pub(crate) mod spare;
+pub(crate) mod thinned;
 pub(crate) mod usage;

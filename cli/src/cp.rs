@@ -11,10 +11,10 @@ use headroom_proto::v1::{exec_input::Input, exec_start::Action};
 use tokio::task::spawn_blocking;
 
 use crate::client::Client;
-use crate::exec_stream::{Absent, ExecStream, PIECE_BYTES};
+use crate::exec_stream::{ExecStream, PIECE_BYTES};
 use crate::exit;
 use crate::failure::Failure;
-use crate::{job_client, output, table};
+use crate::{job_client, table};
 
 const ACTION: &str = "cannot copy that";
 
@@ -50,7 +50,10 @@ pub(crate) async fn cp(args: &CpArgs, client: &Client) -> Result<(), Failure> {
     match sides {
         (Some((task, path)), None) => {
             let (task, framework) = ids(task).await?;
-            fetch(client, (&task, &framework), path, None, &args.to, |_| true).await
+            match fetch(client, (&task, &framework), path, None, &args.to, |_| true).await? {
+                Some(message) => Err(Failure::Call { action: "the copy is incomplete", message }),
+                None => Ok(()),
+            }
         }
         (None, Some((task, path))) => {
             let (task, framework) = ids(task).await?;
@@ -84,6 +87,7 @@ fn text(path: &Path) -> String {
 }
 
 /// `result`: the output at or below `from` that is meant. `is_wanted` gets the path of each entry of the archive.
+/// Returns what the node says that the copy lacks.
 pub(crate) async fn fetch(
     client: &Client,
     task: (&str, &str),
@@ -91,11 +95,11 @@ pub(crate) async fn fetch(
     result: Option<&Selection>,
     to: &str,
     is_wanted: impl Fn(&Path) -> bool + Send + 'static,
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let local = |source| Failure::Io { action: ACTION, source };
     let prefix = if result.is_some() { RESULT_PREFIX } else { "" };
     let path = format!("{prefix}{}", text(from.as_ref()));
-    let exec = ExecStream::open(client, task, Action::Pack(path.clone())).await?;
+    let exec = ExecStream::open(client, task, Action::Pack(path)).await?;
     if let Some(result) = result {
         let request = serde_json::to_vec(result).map_err(|error| local(error.into()))?;
         exec.input().send(Input::Data(request)).await;
@@ -104,24 +108,12 @@ pub(crate) async fn fetch(
     let (reader, writer) = io::pipe().map_err(local)?;
     let (name, to) = (tidy(from.as_ref()).file_name().map(PathBuf::from), to.to_owned());
     let unpacked = spawn_blocking(move || receive(reader, name.as_deref(), &to, &is_wanted));
-    let sent = finish(exec, writer).await.map_err(|failure| with_typed_absence(failure, &path));
+    let sent = finish(exec, writer).await;
     let unpacked = unpacked.await.map_err(io::Error::other).flatten().map_err(local);
     // Whichever side has failed first has made the other one fail.
-    if sent.as_ref().is_err_and(Failure::is_closed_pipe) { unpacked } else { sent.and(unpacked) }
-}
-
-/// Nodes before 0.7 say only in words that nothing is at `path`, and their allocators pass on only those.
-fn with_typed_absence(failure: Failure, path: &str) -> Failure {
-    let words = format!(
-        "{}: {}",
-        path.trim_start_matches(RESULT_PREFIX),
-        io::Error::from(nix::Error::ENOENT)
-    );
-    match failure {
-        Failure::Call { message, .. } if message.trim_start_matches(RESULT_PREFIX) == words => {
-            Absent(words).into_failure(ACTION)
-        }
-        other => other,
+    match sent {
+        Err(failure) if failure.is_closed_pipe() => unpacked.map(|()| None),
+        sent => sent.and_then(|lack| unpacked.map(|()| lack)),
     }
 }
 
@@ -194,23 +186,24 @@ async fn send(client: &Client, task: (&str, &str), from: &str, to: &str) -> Resu
     });
     let mut received = std::pin::pin!(finish(exec, io::sink()));
     tokio::select! {
-        received = &mut received => received,
+        received = &mut received => received.map(drop),
         packed = packed => match packed.map_err(io::Error::other).flatten() {
             Err(source) if source.kind() != io::ErrorKind::BrokenPipe => Err(Failure::Io { action: ACTION, source }),
-            _ => received.await,
+            _ => received.await.map(drop),
         },
     }
 }
 
-pub(crate) async fn finish(exec: ExecStream, out: impl io::Write) -> Result<(), Failure> {
+/// Returns the standard error of a helper that has succeeded, if it has any.
+pub(crate) async fn finish(
+    exec: ExecStream,
+    out: impl io::Write,
+) -> Result<Option<String>, Failure> {
     let mut text = Vec::new();
     let exit_code = exec.finish(out, &mut text).await?;
     let text = String::from_utf8_lossy(&text);
     if exit_code == exit::OK {
-        for warning in text.lines() {
-            output::note(format_args!("{}", table::clean(warning)));
-        }
-        return Ok(());
+        return Ok((!text.is_empty()).then(|| table::clean(text.trim())));
     }
     Err(Failure::Call {
         action: ACTION,

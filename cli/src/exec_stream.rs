@@ -97,8 +97,10 @@ impl ExecStream {
     /// Nothing follows an exit code.
     pub(crate) async fn next(&mut self) -> Result<Piece, Failure> {
         let failed = |message: String| Failure::Call { action: ACTION, message };
-        let broken =
-            || failed("the connection to its node broke, which has killed the command".into());
+        let broken = || Failure::Broken {
+            action: ACTION,
+            message: "the connection to its node broke, which has killed the command".into(),
+        };
         loop {
             let message = self.output.message().await.ok().flatten().ok_or_else(broken)?;
             return match message.output {

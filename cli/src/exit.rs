@@ -47,15 +47,15 @@ Ctrl-C sends the task SIGTERM and waits for it; a second Ctrl-C sends SIGKILL. I
 its task is killed too. SIGUSR1 and SIGUSR2 reach the task. If this machine sleeps, or the allocator is \
 unreachable, the task keeps running for --away.
 When it is pending for longer than three seconds, it says why. Without --stdin or -i, the task has \
-no standard input. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more \
+no standard input, and data that waits there is an error. Unless set otherwise, its node keeps the last 320 MiB of its output. If you read more \
 slowly than that is written, some is lost: let it write large results into a file.
 
 Exit codes:
   the task's own, or
   2      usage error
   124    the task ran for longer than --max-time
-  125    headroom itself failed: no allocator, refused, lost, not scheduled in time; or the task
-         succeeded, but part of its output is missing here
+  125    headroom itself failed: no allocator, refused, lost, not scheduled in time, unread
+         standard input; or the task succeeded, but part of its output is missing here
   126    the program cannot be executed
   127    there is no such program where it runs
   128+n  signal n killed the task (143: SIGTERM)

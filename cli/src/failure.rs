@@ -4,12 +4,13 @@ use std::borrow::Cow;
 use std::io;
 use std::time::Duration;
 
-use headroom_client::{Allocators, Client, ClientError};
+use headroom_client::{Allocators, Client, ClientError, Outage};
 use headroom_hadoop::YarnError;
 use headroom_sim::{
     forecast::ForecastError, long_jobs::LongJobsError, packing::PackError, schedule::ScheduleError,
     sizes::SizesError,
 };
+use tonic::Code;
 
 use crate::state_dirs;
 use crate::{duration, exit};
@@ -25,6 +26,9 @@ pub(crate) enum Failure {
     Usage(String),
     #[error("{action}: {message}")]
     Call { action: &'static str, message: String },
+    /// A stream has ended before its last message.
+    #[error("{action}: {message}")]
+    Broken { action: &'static str, message: String },
     #[error("cannot guarantee that to role {role}: {message}")]
     Overpromised { role: String, message: String },
     #[error("task {task:?} was not scheduled within {waited}")]
@@ -64,8 +68,8 @@ impl Failure {
     /// The next step for the user.
     pub(crate) fn next(&self) -> Option<String> {
         match self {
-            Failure::Client(ClientError::Unreachable { address, cause })
-                if address.starts_with("zk") || cause.contains("standby") =>
+            Failure::Client(ClientError::Unreachable { address, outage, .. })
+                if address.starts_with("zk") || *outage == Outage::Leaderless =>
             {
                 Some(
                     "this machine has to reach every allocator; see whether the ensemble runs, and what /healthz of the allocators says"
@@ -97,6 +101,7 @@ impl Failure {
             Failure::Yarn(error) => error.next(),
             Failure::Client(_)
             | Failure::Call { .. }
+            | Failure::Broken { .. }
             | Failure::Io { .. }
             | Failure::Forecast(_)
             | Failure::Schedule(_)
@@ -138,7 +143,22 @@ impl Failure {
 
     /// Whether the allocator may be able to answer later.
     pub(crate) fn is_temporary(&self) -> bool {
-        matches!(self, Failure::Client(error) if error.is_temporary())
+        self.is_disconnection() || matches!(self, Failure::Client(error) if error.is_temporary())
+    }
+
+    /// Whether the allocator may have died, as opposed to an error that it has sent.
+    pub(crate) const fn is_disconnection(&self) -> bool {
+        matches!(self, Failure::Broken { .. } | Failure::Client(ClientError::Unreachable { .. }))
+    }
+
+    /// For a transfer of a file to or from the store.
+    pub(crate) fn of_transfer(action: &'static str, code: Code, message: String) -> Self {
+        match code {
+            Code::Unknown | Code::Unavailable | Code::Cancelled | Code::Internal => {
+                Failure::Broken { action, message }
+            }
+            _ => Failure::Call { action, message },
+        }
     }
 
     /// Whether the reader of the output has closed it (`headroom ps | head -1`), which needs no

@@ -108,7 +108,7 @@ pub(crate) async fn job(
         JobCommand::Run(args) => Some(read(&args.source).inspect(plan::warn)?),
         _ => None,
     };
-    let client = Client::connect(address).await?;
+    let client = crate::retry::connect_to_leader(address, output).await?;
     match (&args.command, project) {
         (JobCommand::Run(args), Some(project)) => {
             return start::run(args, &project, &client, output).await;

@@ -41,13 +41,26 @@ impl Stream {
     }
 }
 
+/// The output that a read has found missing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Gap {
+    /// Just before the piece. It is no longer kept, or only on a node that is away.
+    pub(crate) skipped_bytes: u64,
+    /// Anywhere in the output. The node's disk was full.
+    pub(crate) unwritten_bytes: u64,
+}
+
+impl Gap {
+    pub(crate) const fn bytes(self) -> u64 {
+        self.skipped_bytes + self.unwritten_bytes
+    }
+}
+
 /// The result of one read.
 #[derive(Debug)]
 pub(crate) struct Piece {
     pub(crate) data: Vec<u8>,
-    /// The node had deleted so much before this piece, because the task writes faster than this
-    /// command reads, or had no space for it.
-    pub(crate) lost_bytes: u64,
+    pub(crate) gap: Gap,
     /// Whether the piece reached the end of the file. An empty piece alone does not show this for a
     /// busy file, because the allocator delays empty answers until there is output.
     pub(crate) caught_up: bool,
@@ -62,6 +75,8 @@ pub(crate) struct LogReader {
     framework_id: String,
     file: String,
     offset: u64,
+    /// The sum of those in its pieces.
+    unwritten_bytes: u64,
     /// Empty: the latest start.
     start_id: String,
     no_wait: bool,
@@ -77,6 +92,7 @@ impl LogReader {
             framework_id: framework_id.into(),
             file: file.into(),
             offset: 0,
+            unwritten_bytes: 0,
             start_id: String::new(),
             no_wait: false,
             timestamps: false,
@@ -134,31 +150,52 @@ impl LogReader {
         // Without progress, the same piece would be printed forever.
         let next = answer.next_offset.max(self.offset);
         let data = if next > self.offset { answer.data } else { Vec::new() };
-        let lost_bytes = (next - self.offset).saturating_sub(data.len() as u64);
+        let passed_bytes = (next - self.offset).saturating_sub(data.len() as u64);
+        let unwritten_part = if answer.ended { answer.unwritten_bytes } else { 0 };
+        let gap = Gap {
+            // Timestamps make the data longer, so the offsets alone can hide a gap.
+            skipped_bytes: answer.skipped_bytes.max(passed_bytes.saturating_sub(unwritten_part)),
+            unwritten_bytes: answer.unwritten_bytes.saturating_sub(self.unwritten_bytes),
+        };
         self.offset = next;
+        self.unwritten_bytes += gap.unwritten_bytes;
         let caught_up = data.len() < max_bytes as usize;
-        Piece { data, lost_bytes, caught_up, ended: answer.ended }
+        Piece { data, gap, caught_up, ended: answer.ended }
+    }
+}
+
+fn size(bytes: u64) -> String {
+    if bytes < 1 << 10 {
+        format!("{bytes} bytes")
+    } else {
+        amount::memory(bytes as f64 / f64::from(1 << 20))
     }
 }
 
 /// Says how much of an output its node had deleted before this command read it, or could not store.
 pub(crate) fn lost(bytes: u64) -> String {
-    let size = amount::memory(bytes as f64 / f64::from(1 << 20));
     format!(
-        "{size} of the output are lost: the task wrote faster than this command read, or filled its disk"
+        "{} of the output are lost: the task wrote faster than this command read, or its node's disk was full",
+        size(bytes)
     )
 }
 
-/// Says that output is missing before a piece.
-pub(crate) fn note_gap(piece: &Piece, is_first: bool) {
-    let size = amount::memory(piece.lost_bytes as f64 / f64::from(1 << 20));
-    match piece.lost_bytes {
-        0 => {}
-        _ if is_first => output::note(format_args!(
-            "headroom: the first {size} of the output are gone: the node keeps only the newest output"
-        )),
-        bytes => output::note(format_args!("headroom: {}", lost(bytes))),
+/// Says what is missing of a task's output. Returns whether anything is.
+pub(crate) fn report_gap(task_id: &str, gap: Gap) -> bool {
+    if gap.skipped_bytes > 0 {
+        output::note(format_args!(
+            "headroom: {} of the output of {task_id} are missing before what follows: its node keeps only the newest \
+             output, and while the node is away only the last 64 KiB can be read; --tail N asks only for the end",
+            size(gap.skipped_bytes)
+        ));
     }
+    if gap.unwritten_bytes > 0 {
+        output::note(format_args!(
+            "headroom: {} of the output of {task_id} are lost, because its node's disk was full",
+            size(gap.unwritten_bytes)
+        ));
+    }
+    gap.bytes() > 0
 }
 
 pub(crate) fn write_failure(source: io::Error) -> Failure {

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::job::logs::{self as job_logs, Selection};
 use crate::job_client::{self, Target};
 use crate::log_reader::{
-    LogReader, OutputSink, POLL, Piece, Stream, Tail, note_gap, write_failure,
+    LogReader, OutputSink, POLL, Piece, Stream, Tail, report_gap, write_failure,
 };
 use crate::output::Output;
 use crate::retry::RetryWindow;
@@ -25,7 +25,9 @@ Examples:
   headroom logs web-3f9a01                 what it has written so far
   headroom logs -f --tail 20 web-3f9a01    the last 20 lines, then follow until it exits
   headroom logs --stderr web-3f9a01
-  headroom logs --file out/result.csv job > result.csv")]
+  headroom logs --file out/result.csv job > result.csv
+
+The exit code is 1 if a part of the requested output is missing.")]
 pub(crate) struct LogsArgs {
     /// A job, by name or number, or a task
     #[arg(value_name = "TASK")]
@@ -106,7 +108,8 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
     let mut reader =
         LogReader::new(client, &args.task, framework, file).with_timestamps(args.timestamps);
     let sink = OutputSink::new(stream, output.json.then(|| args.task.clone()), true);
-    let mut printer = Printer { sink, tail: args.tail.map(Tail::new) };
+    let mut printer =
+        Printer { task_id: &args.task, sink, tail: args.tail.map(Tail::new), has_gap: false };
     let (mut retry_window, mut has_read) = (RetryWindow::default(), false);
     loop {
         let piece = match reader.next().await {
@@ -123,13 +126,10 @@ async fn of_task(args: &LogsArgs, client: &Client, output: Output) -> Result<(),
                 continue;
             }
         };
-        if has_read || args.tail.is_none() {
-            note_gap(&piece, !has_read);
-        }
         (retry_window, has_read) = (RetryWindow::default(), true);
         printer.print(&piece).map_err(write_failure)?;
         if piece.ended || (piece.caught_up && !args.follow) {
-            return printer.sink.finish().map_err(write_failure);
+            return printer.finish();
         }
         if piece.data.is_empty() {
             tokio::time::sleep(POLL).await;
@@ -198,21 +198,37 @@ fn unreadable(message: String) -> Failure {
 }
 
 /// Prints the output, or its last lines when all of it has been read.
-struct Printer {
+struct Printer<'a> {
+    task_id: &'a str,
     sink: OutputSink,
     tail: Option<Tail>,
+    has_gap: bool,
 }
 
-impl Printer {
+impl Printer<'_> {
     fn print(&mut self, piece: &Piece) -> io::Result<()> {
         match &mut self.tail {
-            Some(lines) => lines.push(&piece.data),
-            None => self.sink.write(&piece.data)?,
+            Some(lines) => lines.push(piece),
+            None => self.write(piece)?,
         }
         if (piece.caught_up || piece.ended)
             && let Some(lines) = self.tail.take()
         {
-            self.sink.write(&lines.into_bytes())?;
+            self.write(&lines.into_piece())?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, piece: &Piece) -> io::Result<()> {
+        self.has_gap |= report_gap(self.task_id, piece.gap);
+        self.sink.write(&piece.data)
+    }
+
+    fn finish(mut self) -> Result<(), Failure> {
+        self.sink.finish().map_err(write_failure)?;
+        if self.has_gap {
+            let message = "a part of it is missing".to_owned();
+            return Err(Failure::Call { action: "cannot read all output", message });
         }
         Ok(())
     }

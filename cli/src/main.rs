@@ -102,7 +102,6 @@ use headroom_agent::{
 use headroom_client::Allocators;
 use nix::sys::{signal::Signal, stat};
 
-use crate::client::Client;
 use crate::commands::Command;
 use crate::failure::Failure;
 use crate::output::{ColorChoice, Output};
@@ -265,7 +264,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
     let connected = match &command {
         Command::Wait(_) => retry::connect(address, None, output).await,
         Command::Logs(args) if args.follow => retry::connect(address, None, output).await,
-        _ => Client::connect(address).await.map_err(Failure::from),
+        _ => retry::connect_to_leader(address, output).await,
     };
     let client = match (connected, local) {
         (Err(failure), Some(flag)) if failure.is_about_a_member() => {

@@ -14,10 +14,11 @@ use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::client::{Client, Subject, Translate as _};
+use crate::client::{Subject, Translate as _};
 use crate::failure::Failure;
 use crate::members::{Row, rows};
 use crate::output::Output;
+use crate::retry;
 use files::{FileReport, Wanted};
 
 /// Maximum number of nodes, and of jobs, that a restore names; `--json` has all.
@@ -95,7 +96,7 @@ pub(crate) async fn registry(
     let (place, summary, report) = match &args.action {
         Action::Save { file, replace, without_files } => {
             let options = CopyOptions { replace: *replace, with_files: !without_files };
-            let (summary, report) = save(file, options, address).await?;
+            let (summary, report) = save(file, options, address, output).await?;
             (file, summary, report)
         }
         Action::Check { place, without_files } => {
@@ -283,13 +284,14 @@ async fn save(
     file: &Place,
     mut options: CopyOptions,
     address: &Allocators,
+    output: Output,
 ) -> Result<(Summary, FileReport), Failure> {
     let Place::File(path) = file else {
         return Err(Failure::Usage(format!(
             "{file} is no file whose name ends in .jsonl, .json or .gz"
         )));
     };
-    let client = Client::connect(address).await?;
+    let client = retry::connect_to_leader(address, output).await?;
     let mut report = FileReport::default();
     let mut round = 1;
     loop {

@@ -1,8 +1,9 @@
 //! How long a command goes on asking while the allocator, or a task's agent, is away.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use headroom_client::Allocators;
+use headroom_client::{Allocators, ClientError, Outage};
 
 use crate::client::Client;
 use crate::duration;
@@ -42,6 +43,66 @@ pub(crate) async fn connect(
     }
 }
 
+/// For all other commands. They wait for an election, but not for a single allocator that nobody may have started.
+pub(crate) async fn connect_to_leader(
+    address: &Allocators,
+    output: Output,
+) -> Result<Client, Failure> {
+    match Client::connect(address).await {
+        Err(ClientError::Unreachable { outage, .. })
+            if outage != Outage::Unproven && !address.is_one() =>
+        {
+            connect(address, None, output).await
+        }
+        connected => Ok(connected?),
+    }
+}
+
+/// Repeats calls that are safe to repeat. Clones share one window, so many calls together wait no longer than one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Retries(Arc<Mutex<RetryWindow>>);
+
+impl Retries {
+    /// Repeats `call` while the allocator or the node that it needs is away.
+    pub(crate) async fn call<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        let first = call().await;
+        self.repeat(first, call).await
+    }
+
+    /// As [`Self::call`], but it waits for a node only after a change of the leader, to which nodes have to return.
+    pub(crate) async fn call_across_failover<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        match call().await {
+            Err(failure) if failure.is_disconnection() => self.repeat(Err(failure), call).await,
+            done => done,
+        }
+    }
+
+    async fn repeat<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        mut result: Result<T, Failure>,
+        call: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        while result.as_ref().is_err_and(Failure::is_temporary) && self.window().is_open(false) {
+            tokio::time::sleep(RETRY).await;
+            result = call().await;
+            if result.is_ok() {
+                *self.window() = RetryWindow::default();
+            }
+        }
+        result
+    }
+
+    fn window(&self) -> MutexGuard<'_, RetryWindow> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Begins with the first question that nobody answers.
 #[derive(Debug, Default)]
 pub(crate) struct RetryWindow {
@@ -51,9 +112,13 @@ pub(crate) struct RetryWindow {
 impl RetryWindow {
     /// Whether to ask again. Says so the first time.
     pub(crate) fn should_retry(&mut self, output: Output) -> bool {
+        self.is_open(output.color_errors)
+    }
+
+    fn is_open(&mut self, has_color: bool) -> bool {
         let since = *self.away_since.get_or_insert_with(|| {
             let text = "headroom: the allocator or the task's agent is unreachable, trying again";
-            output::note(paint(text, Tone::Faint, output.color_errors));
+            output::note(paint(text, Tone::Faint, has_color));
             Instant::now()
         });
         since.elapsed() < LONGEST

@@ -30,6 +30,7 @@ use crate::job::print::EventWriter;
 use crate::job::{fetch, submit};
 use crate::outcome::RunOutcome;
 use crate::output::{self, Output};
+use crate::retry::Retries;
 use crate::signals::Signals;
 use crate::{exit, retry};
 
@@ -55,7 +56,8 @@ pub(crate) async fn run(
         && lent_default::choice().is_none()
     {
         let client = retry::connect(address, args.task.timeout, output).await?;
-        args.task.revocable = crate::this_machine::find(&client).await?.lends_only;
+        args.task.revocable =
+            Retries::default().call(|| crate::this_machine::find(&client)).await?.lends_only;
     }
     start(Plan::of(args)?, &args.task, address, output).await
 }
@@ -67,11 +69,16 @@ pub(crate) async fn start(
     address: &Allocators,
     output: Output,
 ) -> Result<u8, Failure> {
+    let takes_input = plan.streams.is_some() || args.stdin;
+    let hint = plan.hints.standard_input;
+    if !takes_input && unread_input::has_data() {
+        return Err(unread_input::refusal(hint));
+    }
     let client = retry::connect(address, args.timeout, output).await?;
     plan.choose_user(args, &client).await?;
     plan.sweep.only_guaranteed = !args.revocable && lent_default::choice().is_some();
     if args.requirements.is_some() {
-        requirements::check_allocator(&client).await?;
+        Retries::default().call(|| requirements::check_allocator(&client)).await?;
     }
     if args.here {
         here::stay(&mut plan, &client).await?;
@@ -94,8 +101,9 @@ pub(crate) async fn start(
         Mode::Queued => queued::run(&plan, args, &client, output).await?,
         _ => attach(&mut plan, args, &client, output).await?,
     };
-    if plan.streams.is_none() && !args.stdin {
-        unread_input::warn(plan.hints.standard_input, output);
+    // A slow writer has sent its first bytes only meanwhile.
+    if !takes_input && code == exit::OK && unread_input::has_data() {
+        return Err(unread_input::missed(&plan.task_id, hint));
     }
     Ok(code)
 }
@@ -142,8 +150,14 @@ async fn attach(
         let hints = hints.into_iter().flatten().reduce(|one, other| format!("{one}; {other}"));
         ending.hint = hints.map(Into::into);
     }
-    if !detach && attachment.has_run() && !fetch::after_run(job, ending.code, began, client).await {
-        ending = ending.without_all_output();
+    if !detach && attachment.has_run() {
+        let is_whole = tokio::select! {
+            is_whole = fetch::after_run(job, ending.code, began, client) => is_whole,
+            Ok(()) = tokio::signal::ctrl_c() => false,
+        };
+        if !is_whole {
+            ending = ending.without_all_output();
+        }
     }
     events.ending(&ending);
     Ok(ending.code)

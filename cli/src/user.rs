@@ -5,6 +5,7 @@ use headroom_proto::v1::GetDefaultUserRequest;
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
+use crate::retry::Retries;
 
 /// A task runs as the user of this command, not as the agent's.
 pub(crate) fn current_user() -> String {
@@ -20,9 +21,13 @@ pub(crate) async fn default_user(client: &Client) -> Result<String, Failure> {
     if client.address().trust().is_none() {
         return Ok(login);
     }
-    match client.operator().get_default_user(GetDefaultUserRequest { login: login.clone() }).await {
-        Ok(answer) => Ok(answer.into_inner().user),
-        Err(status) if is_unknown_call(&status) => Ok(login),
-        Err(status) => Err(client.failure("cannot choose a user", &status, Subject::Nothing)),
-    }
+    let ask = || async {
+        let request = GetDefaultUserRequest { login: login.clone() };
+        match client.operator().get_default_user(request).await {
+            Ok(answer) => Ok(answer.into_inner().user),
+            Err(status) if is_unknown_call(&status) => Ok(login.clone()),
+            Err(status) => Err(client.failure("cannot choose a user", &status, Subject::Nothing)),
+        }
+    };
+    Retries::default().call(ask).await
 }

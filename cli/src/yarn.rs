@@ -18,6 +18,7 @@ use self::join::JoinArgs;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::output::{Output, Tone, cell, number, paint};
+use crate::retry;
 use crate::signals::Signals;
 use crate::user::default_user;
 use crate::{
@@ -108,9 +109,11 @@ pub(crate) async fn yarn(
         .map_err(|source| Failure::Io { action: "cannot find the directory", source })?;
     let directory = Directory::new(root);
     match &args.action {
-        Action::Up(args) => start(args, directory, &Client::connect(address).await?, output).await,
+        Action::Up(args) => {
+            start(args, directory, &retry::connect_to_leader(address, output).await?, output).await
+        }
         Action::Status { wait } => {
-            let client = Client::connect(address).await?;
+            let client = retry::connect_to_leader(address, output).await?;
             show(&status(&client, &directory, wait.unwrap_or_default()).await?, output)
         }
         Action::Jar(args) => {
@@ -125,7 +128,8 @@ pub(crate) async fn yarn(
         Action::Down => {
             let ended =
                 Notice::Ended { had_joined: directory.running().is_ok_and(|it| it.team.is_some()) };
-            headroom_hadoop::down(&Client::connect(address).await?, &directory).await?;
+            headroom_hadoop::down(&retry::connect_to_leader(address, output).await?, &directory)
+                .await?;
             output.either(&ended, || ended.to_string())
         }
     }

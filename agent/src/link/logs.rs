@@ -88,13 +88,17 @@ pub fn read(layout: &Layout, request: &wire::ReadFile) -> wire::FileChunk {
         };
     }
     match chunk(layout, request) {
-        Ok((next_offset, data, ended)) => wire::FileChunk { data, next_offset, ended, ..answer },
+        Ok(chunk) => wire::FileChunk {
+            request_id: answer.request_id,
+            container_id: answer.container_id,
+            ..chunk
+        },
         Err(error) => wire::FileChunk { error: error.to_string(), ..answer },
     }
 }
 
-/// The offset after the piece, the piece, and whether the task has ended and this was all.
-fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, bool), LogError> {
+/// The answer without the IDs of its request.
+fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<wire::FileChunk, LogError> {
     let stream = request.file.as_str();
     let (sandbox, id) = find(layout, request)?;
     // Asked before the files are read: nothing is written after the end of the task.
@@ -102,8 +106,12 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
     let max_bytes = request.max_bytes.clamp(1, MAX_CHUNK_BYTES) as usize;
     if !STREAMS.contains(&stream) {
         let data = part_of_file(layout, &sandbox, request, max_bytes)?;
-        let all_sent = ended && data.is_empty();
-        return Ok((request.offset + data.len() as u64, data, all_sent));
+        return Ok(wire::FileChunk {
+            next_offset: request.offset + data.len() as u64,
+            ended: ended && data.is_empty(),
+            data,
+            ..Default::default()
+        });
     }
     for _ in 0..ATTEMPTS {
         let cuts = Cuts::load(layout, &id);
@@ -115,22 +123,34 @@ fn chunk(layout: &Layout, request: &wire::ReadFile) -> Result<(u64, Vec<u8>, boo
         {
             let all_sent = ended && data.is_empty();
             let end = cuts.of(stream) + files.first().map_or(0, |(_, length)| *length);
-            // The end of the output has never reached the disk. Readers notice a gap.
-            let lost = cuts.lost.get(stream).filter(|_| all_sent && start <= end);
+            let unwritten_bytes = cuts
+                .lost
+                .get(stream)
+                .copied()
+                .unwrap_or_else(|| layout.unwritten_bytes(&id, stream));
+            let chunk = wire::FileChunk {
+                skipped_bytes: start - request.offset,
+                unwritten_bytes,
+                ended: all_sent,
+                ..Default::default()
+            };
             if !request.timestamps || data.is_empty() {
-                return Ok((start + data.len() as u64 + lost.unwrap_or(&0), data, all_sent));
+                // So readers that only compare offsets notice a gap too.
+                let gap_bytes = if all_sent && start <= end { unwritten_bytes } else { 0 };
+                let next_offset = start + data.len() as u64 + gap_bytes;
+                return Ok(wire::FileChunk { next_offset, data, ..chunk });
             }
             let before = piece(&files, cuts.of(stream), start.saturating_sub(1), 1);
             let begins_line = before.is_none_or(|(at, byte)| at == start || byte == b"\n");
             let times = TimeReader::open(layout, &id, stream);
             let (text, used) =
                 stamp(|offset| times.find(offset), (start, &data), begins_line, max_bytes);
-            return Ok((start + used as u64, text, false));
+            return Ok(wire::FileChunk { next_offset: start + used as u64, data: text, ..chunk });
         }
         sleep(PAUSE);
     }
     // The task writes faster than it can be read: the next request may be luckier.
-    Ok((request.offset, Vec::new(), false))
+    Ok(wire::FileChunk { next_offset: request.offset, ..Default::default() })
 }
 
 /// The ends of the outputs of the first tasks, as many as fit into a report.
@@ -176,12 +196,19 @@ fn tail(
     id: &str,
     stream: &str,
 ) -> io::Result<Option<wire::OutputTail>> {
-    if is_surely_empty(layout, sandbox, id, stream) {
-        return Ok(None);
-    }
-    let files = open_all(layout, sandbox, id, stream)?;
+    let empty = wire::OutputTail {
+        container_id: id.to_owned(),
+        stream: stream.to_owned(),
+        unwritten_bytes: layout.unwritten_bytes(id, stream),
+        ..Default::default()
+    };
+    let files = if is_surely_empty(layout, sandbox, id, stream) {
+        Vec::new()
+    } else {
+        open_all(layout, sandbox, id, stream)?
+    };
     if files.iter().all(|(_, length)| *length == 0) {
-        return Ok(None);
+        return Ok((empty.unwritten_bytes > 0).then_some(empty));
     }
     let cut = Cuts::load(layout, id).of(stream);
     let end = cut + files[0].1;
@@ -195,13 +222,7 @@ fn tail(
     });
     let times =
         marks.take(MAX_TAIL_MARKS).filter_map(|(at, (unix_ms, _))| Some((at, unix_ms?))).collect();
-    Ok(Some(wire::OutputTail {
-        container_id: id.to_owned(),
-        stream: stream.to_owned(),
-        offset,
-        data,
-        times,
-    }))
+    Ok(Some(wire::OutputTail { offset, data, times, ..empty }))
 }
 
 /// As [`find`].

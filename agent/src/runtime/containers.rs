@@ -26,6 +26,7 @@ mod short_paths;
 pub(crate) mod signal;
 mod spec;
 pub(crate) mod time_file;
+mod temporary_dirs;
 mod unsaved_checkpoint;
 mod volume;
 
@@ -55,4 +56,5 @@ pub use spec::{
     Command, ContainerSpec, ImageMount, ImageSpec, JobOfTask, PmiService, SpecError,
     SupervisorCgroup, SupervisorSpec,
 };
+pub(crate) use temporary_dirs::{IMAGE_CHANGES_DIR, TEMPORARY_DIRS, temporary_dir};
 pub use volume::{VolumeSpec, destroy as destroy_volume};

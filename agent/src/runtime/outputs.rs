@@ -15,7 +15,7 @@ pub(crate) use times::TimeReader;
 
 use crate::{runtime::containers::Layout, state::checkpoint};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{collections::BTreeMap, fs, io, path::PathBuf};
 
 /// The names of the outputs.
 pub(crate) const STREAMS: [&str; 2] = ["stdout", "stderr"];
@@ -40,7 +40,7 @@ pub struct Cuts {
     /// Grows with each change, so that readers notice one.
     #[serde(default)]
     pub changes: u64,
-    /// The end of an output that could not be written, in bytes, by the output's name.
+    /// Where supervisors up to 0.13 have stored [`Layout::unwritten_bytes`], by the output's name.
     #[serde(default)]
     pub lost: BTreeMap<String, u64>,
 }
@@ -82,6 +82,21 @@ impl Layout {
         self.outputs().join(numbered(&output::kept_name(id, stream), at))
     }
 
+    /// A file without data, so that a full disk takes it. Its length is the number of bytes.
+    fn unwritten_marker(&self, id: &str, stream: &str) -> PathBuf {
+        self.outputs().join(format!("{id}.{stream}.unwritten"))
+    }
+
+    /// How much of an output the disk has refused.
+    pub(crate) fn unwritten_bytes(&self, id: &str, stream: &str) -> u64 {
+        fs::metadata(self.unwritten_marker(id, stream)).map_or(0, |marker| marker.len())
+    }
+
+    fn set_unwritten_bytes(&self, id: &str, stream: &str, bytes: u64) -> io::Result<()> {
+        let path = self.unwritten_marker(id, stream);
+        fs::File::options().append(true).create(true).open(path)?.set_len(bytes)
+    }
+
     /// Lists the results in a container's sandbox.
     pub(crate) fn result_list(&self, id: &str) -> PathBuf {
         self.outputs().join(format!("{id}.results"))
@@ -98,6 +113,7 @@ impl Layout {
             let mut files = (0..).map(|at| self.output(id, stream, at));
             while files.next().is_some_and(|file| fs::remove_file(file).is_ok()) {}
             self.output_times(id, stream).into_iter().for_each(|file| _ = fs::remove_file(file));
+            let _ = fs::remove_file(self.unwritten_marker(id, stream));
         }
         let _ = fs::remove_file(self.cuts(id));
         let _ = fs::remove_file(self.result_list(id));

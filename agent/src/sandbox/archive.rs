@@ -6,6 +6,7 @@
 
 mod error;
 mod listing;
+mod modified;
 mod relocation;
 mod root;
 mod selection;
@@ -17,7 +18,8 @@ mod unpacker;
 pub use error::PackError;
 pub(crate) use listing::CopyLimits;
 pub use listing::Listing;
+pub(crate) use modified::Modified;
 pub(crate) use relocation::append_below;
-pub(crate) use root::Root;
+pub(crate) use root::{Root, TemporaryDir};
 pub use selection::{RESULT_PREFIX, Selection, matches};
 pub use unpacker::{Unpacker, make_writable, move_tree};

@@ -35,7 +35,7 @@ use std::{
     io::{self, Seek as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 /// Maximum number of URIs per command.
@@ -132,7 +132,10 @@ pub fn run(
             Some((path, kept)) => {
                 let file = create()?;
                 uri.copy(&path, &kept, &place, &file, &mut budget)?;
-                let _ = uri.temporary.then(|| file.set_modified(cleanup::unchanged_time()));
+                if let Some(time_ns) = cleanup::time_of_copy_ns(uri) {
+                    let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(time_ns);
+                    file.set_modified(time).map_err(|error| uri.write(&place, error))?;
+                }
                 file
             }
             None => {

@@ -12,6 +12,7 @@ use tonic::{Code, Status, transport::Channel};
 use super::upload::Upload;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::retry::Retries;
 use crate::user::current_user;
 
 /// Returns the URIs by which tasks get the files. What the allocator has already is not sent again.
@@ -19,18 +20,19 @@ pub(crate) async fn store(uploads: &[Upload], client: &Client) -> Result<Vec<Uri
     if uploads.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut inputs, mut uris) = (client.inputs().await?, Vec::new());
+    Retries::default().call(|| store_all(uploads, client)).await
+}
+
+async fn store_all(uploads: &[Upload], client: &Client) -> Result<Vec<Uri>, Failure> {
+    let mut inputs = client.inputs().await?;
+    let mut uris = Vec::new();
     for upload in uploads {
         let stored = store_one(upload, &mut inputs).await.map_err(|status| {
             let message = match status.code() {
                 Code::Unimplemented => "the allocator stores no files; upgrade it".to_owned(),
-                Code::Unknown | Code::Unavailable | Code::Cancelled | Code::Internal => format!(
-                    "{upload}: the upload broke ({}); nothing was started, so repeat the command",
-                    status.message()
-                ),
-                _ => format!("{upload}: {}", status.message()),
+                _ => format!("{upload}: {}; nothing was started", status.message()),
             };
-            Failure::Call { action: "cannot send the job's files", message }
+            Failure::of_transfer("cannot send the job's files", status.code(), message)
         });
         uris.push(upload.uri(stored?));
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::IntoRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use headroom_proto::{jobs::MAX_INPUT_BYTES, v1::Uri};
 
@@ -24,6 +25,8 @@ pub(crate) struct Upload {
     name: String,
     /// Its permissions.
     mode: u32,
+    /// In nanoseconds since 1970. `None`: this command has written the file.
+    modified_ns: Option<u64>,
     /// Set if it is an archive, which the task finds unpacked.
     folder: Option<PackedFolder>,
 }
@@ -69,7 +72,7 @@ impl Upload {
         file.set_permissions(fs::Permissions::from_mode(0o600))?;
         write(&mut file)?;
         let path = format!("/proc/self/fd/{}", file.into_raw_fd());
-        Upload::named(Path::new(&path), name.into())
+        Ok(Upload { modified_ns: None, ..Upload::named(Path::new(&path), name.into())? })
     }
 
     /// A file or folder as `--upload` names it: `FILE` or `FILE:NAME`.
@@ -141,6 +144,7 @@ impl Upload {
             output_file: if self.folder.is_some() { folder::ARCHIVE } else { &self.name }
                 .to_owned(),
             mode: Some(self.mode),
+            modified_ns: self.modified_ns,
             // Its address is a secret, and no news.
             quiet: true,
             ..Uri::default()
@@ -160,7 +164,9 @@ impl Upload {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
         }
         let mode = found.permissions().mode() & PERMISSIONS;
-        Ok(Upload { source: std::path::absolute(path)?, name, mode, folder: None })
+        let since_1970 = found.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let modified_ns = u64::try_from(since_1970.as_nanos()).ok();
+        Ok(Upload { source: std::path::absolute(path)?, name, mode, modified_ns, folder: None })
     }
 }
 

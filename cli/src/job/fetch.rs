@@ -1,13 +1,15 @@
 //! `headroom job fetch`: brings the result files of a job's tasks from the store, or else from their nodes.
 
 mod deletion;
+mod foreground;
+mod inputs;
 mod source;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::v1::{
@@ -18,16 +20,18 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use self::deletion::Arrived;
+pub(crate) use self::foreground::after_run;
 use self::source::Choice;
 use super::fetched::FetchedFolder;
 use super::overwriting::Overwriting;
-use super::results::{self, ResultPath, Source, sandbox_path};
+use super::results::{self, Copied, INCOMPLETE, ResultPath, Source, sandbox_path};
 use super::row;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job_client::{self, Target, TaskPages};
 use crate::output::{self, Output};
-use crate::{exit, table};
+use crate::retry::Retries;
+use crate::table;
 
 /// How many tasks are copied at once.
 const CONCURRENCY: usize = 16;
@@ -44,10 +48,12 @@ Examples:
   headroom job fetch sweep                        what --output named, to sweep/1/, sweep/2/ ...
   headroom job fetch sweep-7 . --output core      another file of one task
   headroom job fetch train --checkpoint           its newest checkpoint
+  headroom job fetch sweep code --inputs          what --dir and --upload have sent, to code/
 
 Each task's results are those of its last successful attempt.
-The exit code is 1 if a result is missing or its task has not succeeded; all others are copied. What
-such a task has left gets the ending .partial. Results of an earlier job move to a hidden directory.
+The exit code is 1 if a result is missing or incomplete, or its task has not succeeded; all others are
+copied. What such a task has left gets the ending .partial. Results of an earlier job move to a hidden
+directory.
 For --each-line and --each-row, manifest.csv lists the line or row and the state of each task.")]
 pub(super) struct FetchArgs {
     /// A job, by name or number, or one of its tasks
@@ -60,7 +66,7 @@ pub(super) struct FetchArgs {
     /// File, directory or glob in each task's sandbox; can be repeated [default: those of `run --output`]
     #[arg(short, long = "output", value_name = "PATH", value_parser = sandbox_path)]
     outputs: Vec<String>,
-    /// Delete each result in the store and on its node once it is on this machine's disk
+    /// Delete each result in the store and on its node once all of it is on this machine's disk
     #[arg(long)]
     delete: bool,
     /// Copy the files of this attempt, such as an earlier run of a cron job; `inspect` lists the IDs
@@ -69,6 +75,9 @@ pub(super) struct FetchArgs {
     /// Copy each task's newest stored checkpoint instead of its results
     #[arg(long, conflicts_with_all = ["outputs", "delete", "attempt"])]
     checkpoint: bool,
+    /// Copy the files that were sent with the job, into a new directory [default: the job's name with `-inputs`]
+    #[arg(long, conflicts_with_all = ["outputs", "delete", "attempt", "checkpoint"])]
+    inputs: bool,
 }
 
 /// What is done for each task.
@@ -88,6 +97,7 @@ struct Transfer {
     deletes: bool,
     overwriting: Overwriting,
     has_reported_wait: Arc<AtomicBool>,
+    retries: Retries,
 }
 
 /// A result that has not arrived.
@@ -104,52 +114,6 @@ struct Fetched {
     missing: Vec<Vec<Missing>>,
 }
 
-/// Brings the results of a foreground command to this directory, those of a gang into the folder of its name. Returns
-/// whether they are complete.
-pub(crate) async fn after_run(
-    job: &JobRecord,
-    exit_code: u8,
-    began: SystemTime,
-    client: &Client,
-) -> bool {
-    if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
-        let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
-        let fetched = copy_all(&args, client)
-            .await
-            .inspect_err(|why| output::note(format_args!("headroom: {why}")));
-        return fetched.is_ok_and(|fetched| fetched.explain() == fetched.missing.len());
-    }
-    let (task, mut is_whole) = ((&*job.name, &*job.framework_id), true);
-    let is_partial = |path: &Path| exit_code != exit::OK && path.exists();
-    for output in &job.outputs {
-        let copied = async {
-            let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
-            results::copy(
-                client,
-                Source::Node(task),
-                &result,
-                Path::new(""),
-                is_partial,
-                Overwriting::KeepsEditsSince(began),
-            )
-            .await
-        };
-        let note = match copied.await.map(|copies| partial_paths(Path::new(""), &copies)) {
-            Ok(None) => continue,
-            Ok(Some(paths)) => {
-                format!("it is unchanged, because the task has failed; the task's is in {paths}")
-            }
-            Err(why) if results::is_absent(&why) && job.optional_outputs.contains(output) => {
-                continue;
-            }
-            Err(why) => why.to_string(),
-        };
-        is_whole = false;
-        output::note(format_args!("headroom: {output}: {note}"));
-    }
-    is_whole
-}
-
 fn partial_paths(root: &Path, copies: &[(PathBuf, bool)]) -> Option<String> {
     let partial = copies.iter().filter(|(_, is_partial)| *is_partial);
     let paths = partial.map(|(path, _)| results::partial(&root.join(path)).display().to_string());
@@ -161,12 +125,16 @@ pub(super) async fn fetch(
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
+    if args.inputs {
+        return inputs::fetch(&args.job, args.folder.as_deref(), client, output).await;
+    }
     copy_all(args, client).await?.report(output)
 }
 
 async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
-    let target = job_client::get(client, job_client::named(&args.job)).await?;
-    let mut tasks = TaskPages::new(target.selector(), &[]).all(client).await?;
+    let retries = Retries::default();
+    let target = retries.call(|| job_client::get(client, job_client::named(&args.job))).await?;
+    let mut tasks = retries.call(|| TaskPages::new(target.selector(), &[]).all(client)).await?;
     if tasks.is_empty() {
         let message = format!("those of {} have expired or were deleted", args.job);
         return Err(Failure::Call { action: "cannot fetch the results", message });
@@ -206,6 +174,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         kind: target.job.kind(),
         choice,
         has_reported_wait: Arc::default(),
+        retries,
         declared: target.job.outputs.clone(),
         outputs: outputs.clone(),
         columns: target.job.columns.clone(),
@@ -277,7 +246,7 @@ impl Fetched {
             format!("fetched the results of {whole} of {all} tasks to {}", folder.display())
         })?;
         let message = format!(
-            "those of {} tasks are missing or not deleted, for the reasons above",
+            "those of {} tasks are missing, incomplete or not deleted, for the reasons above",
             all - whole
         );
         if whole == all {
@@ -356,8 +325,13 @@ impl Transfer {
         };
         let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
         let mut missing = Vec::new();
-        if !warning.is_empty() {
-            output::note(format_args!("{label}: {}", table::clean(&warning)));
+        // It does not say which of the results it is about.
+        let mut is_short =
+            !warning.is_empty() && self.outputs.iter().any(|it| self.declared.contains(it));
+        if is_short {
+            let sentence =
+                format!("{label}: its results are incomplete: {}", table::clean(&warning));
+            missing.push(Missing { sentence, absent: None });
         }
         if self.choice == Choice::Results
             && let Some(outdated) = source::outdated(&task, &attempt, self.kind)
@@ -374,19 +348,22 @@ impl Transfer {
             let undeclared = OutputResult { output: output.clone(), ..OutputResult::default() };
             let recorded = outputs.iter().find(|it| it.output == *output).unwrap_or(&undeclared);
             let source = if recorded.file.is_some() { "the store" } else { &attempt.hostname };
-            let copied = self
-                .report_wait(source, self.copy(&task, &attempt, recorded, &to, !is_result))
-                .await;
-            if let Ok(copies) = &copied
+            let copy = self
+                .retries
+                .call_across_failover(|| self.copy(&task, &attempt, recorded, &to, !is_result));
+            let copied = self.report_wait(source, copy).await;
+            is_short |= copied.as_ref().is_ok_and(|it| it.lack.is_some());
+            if let Ok(Copied { copies, .. }) = &copied
                 && self.deletes
             {
                 arrived.push(Arrived { result: recorded.clone(), copies: copies.clone() });
             }
             let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
                 .then(|| output.clone());
-            let why = match copied.map(|copies| partial_paths(&to, &copies)) {
-                Ok(None) => continue,
-                Ok(Some(paths)) => {
+            let why = match copied.map(|it| (partial_paths(&to, &it.copies), it.lack)) {
+                Ok((None, None)) => continue,
+                Ok((None, Some(lack))) => format!("{INCOMPLETE}: {lack}"),
+                Ok((Some(paths), _)) => {
                     format!("the task has not succeeded; what it has left is in {paths}")
                 }
                 Err(_) if absent.is_some() && self.optional.contains(output) => continue,
@@ -397,6 +374,10 @@ impl Transfer {
                 sentence: format!("{label} on {}: {output}: {why}", attempt.hostname),
                 absent,
             });
+        }
+        // Its other results may have what that one lacks.
+        if is_short {
+            return missing;
         }
         // Only now, because one output may be a part of another.
         if let Err(why) = self.delete(&task, &attempt, &outputs, &arrived, &to).await {
@@ -414,7 +395,7 @@ impl Transfer {
             output: output.to_owned(),
             start_id: attempt.start_id.clone(),
             checkpoint: self.choice == Choice::Checkpoint,
-            direct: false,
+            ..ResultRequest::default()
         }
     }
 
@@ -438,7 +419,7 @@ impl Transfer {
         recorded: &OutputResult,
         to: &Path,
         is_partial: bool,
-    ) -> Result<Vec<(PathBuf, bool)>, Failure> {
+    ) -> Result<Copied, Failure> {
         let result =
             ResultPath::of(&recorded.output, &self.columns, &task.cells).map_err(Failure::Usage)?;
         let request = self.request(task, attempt, &recorded.output);

@@ -38,7 +38,7 @@ Examples:
   headroom job logs shop db
 
 The tasks' standard output goes to standard output, their standard error to standard error. The exit code is 1 if
-some output cannot be read.")]
+a part of the requested output is missing.")]
 pub(super) struct LogsArgs {
     /// The job's name or number, or a service of the project in this directory [default: that project]
     #[arg(value_name = "JOB")]
@@ -153,7 +153,7 @@ pub(crate) async fn print(
         unread += follow_all(selection, client, format, open, seen).await?;
     }
     let message = format!(
-        "that of {unread} {} missing",
+        "that of {unread} {} missing or incomplete",
         if unread == 1 { "attempt is" } else { "attempts is" }
     );
     if unread == 0 {
@@ -255,7 +255,8 @@ pub(crate) async fn last_failure_of(
     let mut text = String::new();
     for stream in [Stream::Stdout, Stream::Stderr].into_iter().filter(|_| failed.has_sandbox()) {
         let mut reader = attempt::reader(client, failed, stream);
-        let tail = attempt::read_tail(&mut reader, lines).await.unwrap_or_default();
+        let tail =
+            attempt::read_tail(&mut reader, lines).await.map(|tail| tail.data).unwrap_or_default();
         text.extend(String::from_utf8_lossy(&tail).lines().flat_map(|line| [line, "\n"]));
     }
     let text = if text.is_empty() { &failed.message } else { text.trim_end() };

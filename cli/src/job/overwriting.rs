@@ -92,8 +92,9 @@ impl Collision {
         let arrived = fs::symlink_metadata(&self.arrived)?;
         let changed_at = SystemTime::UNIX_EPOCH
             + Duration::new(local.ctime().unsigned_abs(), local.ctime_nsec() as u32);
-        let is_stale =
-            arrived.is_file() && arrived.modified()? <= began && arrived.mtime() < local.mtime();
+        let is_stale = arrived.is_file()
+            && arrived.modified()? <= began
+            && arrived.modified()? < local.modified()?;
         if changed_at <= began || !is_stale {
             return Ok(());
         }

@@ -3,6 +3,7 @@
 mod staging;
 
 use std::path::{Component, Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 use globset::GlobSet;
@@ -11,7 +12,10 @@ use headroom_agent::sandbox::archive::{
 };
 use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
-use headroom_server::transfer::{Content, with_fallback};
+use headroom_server::{
+    store::StoreError,
+    transfer::{Content, with_fallback},
+};
 use ignore::WalkBuilder;
 
 use self::staging::{Staging, while_writable};
@@ -22,6 +26,7 @@ use crate::exec_stream::Absent;
 use crate::failure::Failure;
 
 const PARTIAL: &str = "partial";
+pub(super) const INCOMPLETE: &str = "it is incomplete";
 
 /// A path that stays inside a sandbox, and inside the folder that it is copied to.
 pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
@@ -108,27 +113,39 @@ pub(super) enum Source<'a> {
     Store(&'a ResultRequest, &'a StoredFile),
 }
 
-async fn unpack_stored(
+/// What [`copy`] has brought to this machine.
+pub(super) struct Copied {
+    /// Each copy's path in the sandbox, and whether it is partial.
+    pub(super) copies: Vec<(PathBuf, bool)>,
+    /// What its node has said that it lacks. For a stored result, that is in the job's record.
+    pub(super) lack: Option<String>,
+}
+
+/// Calls `read` with the content of the file `id` of the store, which `request` names.
+pub(super) async fn read_stored<T: Send + 'static>(
     client: &Client,
-    (request, file): (&ResultRequest, &StoredFile),
-    into: &Path,
-) -> Result<(), Failure> {
-    let unpack = async |direct| {
-        let (mut jobs, into) = (client.jobs(), into.to_owned());
-        let call = jobs.read_result(ResultRequest { direct, ..request.clone() });
-        let chunks = Content::of(&file.id.parse()?, call).await?.file()?;
-        chunks.read_with(move |from| Unpacker::new(&into).unpack(from, |_| Ok(true))).await
+    request: &ResultRequest,
+    id: &str,
+    read: impl FnOnce(&mut dyn io::Read) -> io::Result<T> + Clone + Send + 'static,
+) -> Result<T, Failure> {
+    let action = "cannot read it from the store";
+    let transfer = |direct| {
+        let read = read.clone();
+        async move {
+            let mut jobs = client.jobs();
+            let call = jobs.read_result(ResultRequest { direct, ..request.clone() });
+            Content::of(&id.parse()?, call).await?.file()?.read_with(read).await
+        }
     };
-    let unpacked = with_fallback(unpack).await.map_err(|error| Failure::Call {
-        action: "cannot read it from the store",
-        message: error.to_string(),
+    let read = with_fallback(transfer).await.map_err(|error| match &error {
+        StoreError::Call(status) => Failure::of_transfer(action, status.code(), error.to_string()),
+        _ => Failure::Call { action, message: error.to_string() },
     });
-    unpacked?.map_err(|source| Failure::Io { action: "cannot write it", source })
+    read?.map_err(|source| Failure::Io { action: "cannot write it", source })
 }
 
 /// Copies a result to its path in the sandbox below `root`, with the ending `.partial` where `is_partial`
-/// says so. Nothing changes there before all has arrived, and a folder there is merged. Returns each copy's path in the
-/// sandbox, and whether it is partial.
+/// says so. Nothing changes there before all has arrived, and a folder there is merged.
 pub(super) async fn copy(
     client: &Client,
     from: Source<'_>,
@@ -136,7 +153,7 @@ pub(super) async fn copy(
     root: &Path,
     is_partial: impl Fn(&Path) -> bool,
     overwriting: Overwriting,
-) -> Result<Vec<(PathBuf, bool)>, Failure> {
+) -> Result<Copied, Failure> {
     let unwritable = |source| Failure::Io { action: "cannot write it", source };
     let target = |path: &Path, is_partial| {
         if is_partial { partial(&root.join(path)) } else { root.join(path) }
@@ -158,7 +175,7 @@ pub(super) async fn copy(
     let is_wanted = move |path: &Path| {
         set.as_ref().is_none_or(|set| above.join(path).ancestors().any(|it| is_result(set, it)))
     };
-    match from {
+    let lack = match from {
         Source::Node(task) => {
             let source = source.to_string_lossy();
             let into = into.to_string_lossy();
@@ -171,10 +188,15 @@ pub(super) async fn copy(
             }
         }
         Source::Store(request, file) => {
-            unpack_stored(client, (request, file), staging.path()).await?
+            let into = staging.path().to_owned();
+            let unpack =
+                move |from: &mut dyn io::Read| Unpacker::new(&into).unpack(from, |_| Ok(true));
+            read_stored(client, request, &file.id, unpack).await?;
+            None
         }
-    }
+    };
     let mut copies = Vec::new();
+    let mut near_time = None;
     for path in result.find(staging.path()) {
         let is_partial = is_partial(&path);
         let to = target(&path, is_partial);
@@ -183,14 +205,32 @@ pub(super) async fn copy(
             return Err(unwritable(io::Error::other(format!("{} is a link", link.display()))));
         }
         let arrived = staging.path().join(&path);
+        if to == near && arrived.is_dir() {
+            near_time =
+                Some(fs::metadata(&arrived).and_then(|it| it.modified()).map_err(unwritable)?);
+        }
         overwriting.prepare(&arrived, &to, root).map_err(unwritable)?;
         install(&arrived, &to, root).map_err(unwritable)?;
         copies.push((path, is_partial));
     }
-    if copies.is_empty() {
-        return Err(absent());
+    // It may be inside the result, whose time changes when it goes.
+    drop(staging);
+    if let Some(time) = near_time {
+        set_folder_time(&near, time).map_err(unwritable)?;
     }
-    Ok(copies)
+    match lack {
+        Some(message) if copies.is_empty() => Err(Failure::Call { action: INCOMPLETE, message }),
+        None if copies.is_empty() => Err(absent()),
+        lack => Ok(Copied { copies, lack }),
+    }
+}
+
+/// A result can be merged into another user's folder, whose time only that user can set.
+fn set_folder_time(folder: &Path, time: SystemTime) -> io::Result<()> {
+    match fs::File::open(folder).and_then(|folder| folder.set_modified(time)) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        set => set,
+    }
 }
 
 pub(super) fn absent() -> Failure {
@@ -226,6 +266,7 @@ fn merge(from: &Path, to: &Path) -> io::Result<()> {
         }
         merge(&from.join(name), &to)?;
     }
+    set_folder_time(to, metadata.modified()?)?;
     if is_read_only || was_read_only {
         fs::set_permissions(to, metadata.permissions())?;
     }

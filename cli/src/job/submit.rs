@@ -10,7 +10,7 @@ use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup};
 use crate::output::Output;
-use crate::retry::RetryWindow;
+use crate::retry::{Retries, RetryWindow};
 use crate::task_lookup::{self, Found};
 
 /// Pause before the next call to an allocator that is away.
@@ -47,7 +47,7 @@ pub(crate) async fn earlier_jobs(
 ) -> Result<Vec<EarlierJob>, Failure> {
     let (mut earlier, after) = (Vec::new(), after.iter().map(|name| (name, false)));
     for (name, any_result) in after.chain(after_any.iter().map(|name| (name, true))) {
-        earlier.extend(find_earlier(client, name, any_result).await?);
+        earlier.extend(Retries::default().call(|| find_earlier(client, name, any_result)).await?);
     }
     Ok(earlier)
 }
@@ -60,7 +60,8 @@ pub(crate) async fn add_sources(
     after_any: &[String],
 ) -> Result<(), Failure> {
     for name in names {
-        let target = job_client::get(client, job_client::named(name)).await?;
+        let target =
+            Retries::default().call(|| job_client::get(client, job_client::named(name))).await?;
         let (job, state) = (&target.job.name, target.job.state());
         if target.is_task && target.job.counts.is_some_and(|counts| counts.total > 1) {
             return Err(Failure::Usage(format!("{name} is a task; name its job, {job}")));

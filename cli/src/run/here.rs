@@ -6,11 +6,12 @@ use super::plan::Plan;
 use crate::client::Client;
 use crate::constraint::on_node;
 use crate::failure::Failure;
+use crate::retry::Retries;
 use crate::this_machine;
 
 /// Ties the task to this machine.
 pub(super) async fn stay(plan: &mut Plan, client: &Client) -> Result<(), Failure> {
-    let here = this_machine::find(client).await?;
+    let here = Retries::default().call(|| this_machine::find(client)).await?;
     let directory = env::current_dir()
         .map_err(|source| Failure::Io { action: "cannot find this directory", source })?;
     let directory = directory.into_os_string().into_string().map_err(|directory| {

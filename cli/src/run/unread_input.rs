@@ -1,4 +1,4 @@
-//! Warns about standard input that was meant for a task and has not reached it.
+//! Finds standard input that may be meant for a task, and would not reach it.
 //!
 //! Passing it on unasked would swallow the input of a script's `while read` loop, as ssh does.
 
@@ -9,16 +9,31 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::{SFlag, fstat};
 use nix::unistd::{Whence, lseek};
 
-use crate::output::{self, Output, Tone, paint};
+use crate::failure::Failure;
 
-pub(super) fn warn(hint: &str, output: Output) {
-    if has_data() && !output.json {
-        let text = format!("headroom: the task has not read this command's standard input; {hint}");
-        output::note(paint(text, Tone::Attention, output.color_errors));
+/// `hint`: how to pass it on.
+pub(super) fn refusal(hint: &str) -> Failure {
+    Failure::Call {
+        action: "nothing was started",
+        message: format!("the task would not get this command's standard input; {}", choices(hint)),
     }
 }
 
-fn has_data() -> bool {
+pub(super) fn missed(task_id: &str, hint: &str) -> Failure {
+    Failure::Call {
+        action: "its result may be wrong",
+        message: format!(
+            "{task_id} was submitted without this command's standard input; {}",
+            choices(hint)
+        ),
+    }
+}
+
+fn choices(hint: &str) -> String {
+    format!("{hint}, and `< /dev/null` runs the task without it")
+}
+
+pub(super) fn has_data() -> bool {
     let stdin = io::stdin();
     let Ok(file) = fstat(&stdin) else { return false };
     match SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT {

@@ -221,6 +221,7 @@ mod tests {
         let gone = Failure::Client(ClientError::Unreachable {
             address: "http://a:1".into(),
             cause: "gone".into(),
+            outage: headroom_client::Outage::Silent,
         });
         board.take(Err(gone));
         assert!(board.trouble.as_ref().expect("trouble").contains("no allocator answers"));

@@ -15,7 +15,7 @@ use headroom_proto::v1::{Cluster, GetClusterRequest};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::error::ClientError;
+use crate::error::{ClientError, Outage};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the start of an answer. A stream can then last as long as necessary.
@@ -135,6 +135,7 @@ async fn open(
     address.connect(settings).await.map_err(|e| ClientError::Unreachable {
         address: address.to_string(),
         cause: root_cause(&e),
+        outage: Outage::of(&e),
     })
 }
 

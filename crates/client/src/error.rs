@@ -1,8 +1,9 @@
 //! Errors of calls to the allocator.
 
 use std::error::Error;
+use std::iter::successors;
 
-use crate::discovery::root_cause;
+use crate::discovery::{NoLeader, root_cause};
 use tonic::{Code, Status};
 
 /// Whether the connection broke, as opposed to an error from the allocator. tonic adds a source
@@ -19,11 +20,33 @@ pub fn is_unknown_call(status: &Status) -> bool {
     matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
+/// Why no leading allocator answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// Nobody answers at the address, or the connection has broken.
+    Silent,
+    /// A standby or the ensemble knows no leader that answers.
+    Leaderless,
+    /// The one that answers does not prove the cluster's key.
+    Unproven,
+}
+
+impl Outage {
+    pub(crate) fn of(error: &(dyn Error + 'static)) -> Self {
+        let mut causes = successors(Some(error), |&error| error.source());
+        match causes.find_map(|cause| cause.downcast_ref::<NoLeader>()) {
+            None | Some(NoLeader::Silent { .. }) => Self::Silent,
+            Some(NoLeader::Unproven { .. }) => Self::Unproven,
+            Some(_) => Self::Leaderless,
+        }
+    }
+}
+
 /// The reason why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("no allocator answers at {address} ({cause})")]
-    Unreachable { address: String, cause: String },
+    Unreachable { address: String, cause: String, outage: Outage },
     /// The allocator is starting, ending or overloaded.
     #[error("{action}: {message}")]
     Unavailable { action: &'static str, message: String },
@@ -39,7 +62,11 @@ impl ClientError {
     pub(crate) fn of(address: &str, action: &'static str, status: &Status) -> Self {
         if is_transport(status) {
             let cause = status.source().map_or_else(|| status.message().into(), root_cause);
-            return ClientError::Unreachable { address: address.into(), cause };
+            return ClientError::Unreachable {
+                address: address.into(),
+                cause,
+                outage: Outage::of(status),
+            };
         }
         let message = match status.message() {
             "" => status.code().description().to_lowercase(),

@@ -1478,6 +1478,9 @@ pub struct Uri {
     /// Its other directories do the same if `keep` has them.
     #[prost(string, tag = "11")]
     pub replaces: ::prost::alloc::string::String,
+    /// For an input file that is not unpacked: its modification time, in nanoseconds since 1970.
+    #[prost(uint64, optional, tag = "12")]
+    pub modified_ns: ::core::option::Option<u64>,
 }
 /// A periodic check of a running task.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2927,6 +2930,9 @@ pub struct OutputTail {
     /// Offsets, and when the bytes from there on were written, in milliseconds since 1970.
     #[prost(btree_map = "uint64, uint64", tag = "5")]
     pub times: ::prost::alloc::collections::BTreeMap<u64, u64>,
+    /// As in ReadLogResponse.
+    #[prost(uint64, tag = "6")]
+    pub unwritten_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OutputTails {
@@ -4302,6 +4308,11 @@ pub struct FileChunk {
     /// The answer to ReadFile.list, by name. At most 1,000; `ended` says that these are all.
     #[prost(message, repeated, tag = "7")]
     pub entries: ::prost::alloc::vec::Vec<FileEntry>,
+    /// As in ReadLogResponse.
+    #[prost(uint64, tag = "8")]
+    pub skipped_bytes: u64,
+    #[prost(uint64, tag = "9")]
+    pub unwritten_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileEntry {
@@ -4454,7 +4465,7 @@ pub struct AwaitImageResponse {
     pub sha256: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub owner_key: ::prost::alloc::string::String,
-    /// For the task's owner.
+    /// Always empty.
     #[prost(string, tag = "6")]
     pub warning: ::prost::alloc::string::String,
     #[prost(oneof = "await_image_response::State", tags = "3, 4, 5")]
@@ -8500,6 +8511,13 @@ pub struct ReadLogResponse {
     /// The task has ended and this chunk reaches the end of its output.
     #[prost(bool, tag = "3")]
     pub ended: bool,
+    /// The output between the requested offset and this chunk, which is no longer kept.
+    #[prost(uint64, tag = "4")]
+    pub skipped_bytes: u64,
+    /// All output so far that the node could not write, because its disk was full. Offsets leave it out, except that
+    /// `next_offset` of the chunk with `ended` includes it.
+    #[prost(uint64, tag = "5")]
+    pub unwritten_bytes: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadLogsRequest {
@@ -12809,6 +12827,9 @@ pub struct ResultRequest {
     /// Only in ReadResult, instead of `output`: the task's newest checkpoint.
     #[prost(bool, tag = "5")]
     pub checkpoint: bool,
+    /// Only in ReadResult, instead of `output`: one of the job's input files, by its Uri.value.
+    #[prost(string, tag = "6")]
+    pub input: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteResultResponse {}

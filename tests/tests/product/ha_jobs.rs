@@ -20,8 +20,6 @@ use headroom_tests::{Allocators, Started, can_run, program, wait_until};
 
 /// Commands that each start one job after the other.
 const RUNNERS: usize = 3;
-/// All that a command says that starts while nobody leads.
-const NO_LEADER: &str = "error: no allocator answers";
 /// Between a new leader and its death.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time from the last death to the end of all jobs, also on a busy machine.
@@ -36,20 +34,16 @@ fn run_jobs(
     witness: &Path,
     stop: &AtomicBool,
 ) -> usize {
-    let (mut jobs, mut attempt) = (0, 0);
+    let mut jobs = 0;
     while !stop.load(Ordering::Relaxed) {
-        let name = format!("r{runner}-{jobs}.{attempt}");
+        let name = format!("r{runner}-{jobs}");
         let line = job(&name, witness);
         let mut command = program("headroom");
         command.args(["--address", addresses, "run", "--name", &name, "--cpus", "0.01"]);
         command.args(["--memory", "16MiB", "--", "sh", "-c", &line]);
         let done = Started::new(command, dir).done();
-        if done.code != 0 && done.err.starts_with(NO_LEADER) {
-            attempt += 1;
-            continue;
-        }
         assert_eq!(done.code, 0, "{name}: {done:?}");
-        (jobs, attempt) = (jobs + 1, 0);
+        jobs += 1;
     }
     jobs
 }
@@ -122,6 +116,18 @@ fn drill(start_more: impl FnOnce(&str, &Path, &Path, &Path) -> Option<Started>) 
 #[test]
 fn dead_leaders_take_no_job_with_them() {
     drill(|_, _, _, _| None);
+}
+
+#[test]
+fn commands_wait_while_the_election_names_a_restarted_leader() {
+    let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
+    for line in [&["job", "list"][..], &["nodes"], &["run", "--queue", "true"]] {
+        let leader = cluster.wait_for_leader(None);
+        cluster.kill(leader);
+        cluster.start_allocator(leader);
+        let done = cluster.headroom(line);
+        assert_eq!(done.code, 0, "{line:?}: {done:?}");
+    }
 }
 
 #[test]

@@ -21,6 +21,7 @@ mod mounts;
 mod notebook;
 mod operators;
 mod options;
+mod output;
 mod owner_commands;
 mod pipelines;
 mod ports;

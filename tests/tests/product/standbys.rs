@@ -232,8 +232,8 @@ fn a_client_that_reaches_only_standbys_names_the_leader() {
     cluster.cut(leader, Link::Agents);
     let words =
         format!("names {} as the leader, which this machine cannot reach", cluster.address(leader));
-    wait_until("the error names the leader", || {
+    wait_until("it names the leader while it waits", || {
         let asked = cluster.headroom(&["status"]);
-        asked.code == 3 && asked.err.contains(&words) && !asked.err.contains("headroom up")
+        asked.err.contains(&words) && !asked.err.contains("headroom up")
     });
 }

@@ -6,7 +6,10 @@
 use super::{ContainerSpec, Layout, docker};
 use crate::{
     runtime::outputs::STREAMS,
-    sandbox::archive::{Listing, Root, Selection},
+    sandbox::{
+        archive::{Listing, Root, Selection},
+        thinned,
+    },
     sys::{safe_path, xattr},
 };
 use headroom_agent_core::glob;
@@ -73,11 +76,12 @@ impl Layout {
     /// Opens a sandbox for packing, with each path at which its task may have seen it.
     pub(crate) fn archive_root(&self, sandbox: &Path) -> io::Result<Root> {
         let dir = self.open_sandbox(sandbox)?;
-        let home = self.short_way(&sandbox.file_name().unwrap_or_default().to_string_lossy());
+        let id = sandbox.file_name().unwrap_or_default().to_string_lossy();
+        let home = self.short_way(&id);
         let mut aliases = vec![sandbox.to_owned(), home, docker::SANDBOX.into()];
         aliases.extend(fs::read_link(safe_path::of(&dir)));
         aliases.extend(xattr::read(&safe_path::of(&dir), WORKING_DIR_ATTRIBUTE).map(PathBuf::from));
-        Ok(Root::of_sandbox(dir, aliases))
+        Ok(Root::of_sandbox(dir, aliases).with_temporary_dirs(self.temporary_dirs(&id)))
     }
 
     /// The other paths of a sandbox that the links in these results lead to.
@@ -151,7 +155,12 @@ fn remove_others(
         if !is_needed && !stays(&entry.file_name()) {
             removed = removed.and(remove(&entry.path()));
         } else if let Ok(inner) = open_dir(&entry.path()) {
+            let modified = || inner.metadata().and_then(|it| it.modified()).ok();
+            let before = modified();
             removed = removed.and(remove_others(&inner, &below, |_| false, remove));
+            if modified() != before {
+                thinned::mark(&inner);
+            }
         }
     }
     removed

@@ -34,6 +34,8 @@ use std::{
 /// Everyone who can enter the sandbox can read the copy.
 const SHOWN: Mode = Mode::from_bits_truncate(0o644);
 const KEPT: Mode = Mode::from_bits_truncate(0o600);
+/// So much of an output waits in memory while the disk is full. What follows it is lost.
+const MAX_BACKLOG_BYTES: usize = 1 << 20;
 const DIR: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
 /// Both outputs of a task.
@@ -88,6 +90,8 @@ impl Outputs {
                 length,
                 cut,
                 lost,
+                backlog: Vec::new(),
+                is_cut_saved: true,
             })
         };
         let output = |name| files(name).map(|files| Output(Arc::new(Mutex::new(files))));
@@ -133,6 +137,11 @@ impl Output {
         self.files().pace.as_ref()?.paused_until()
     }
 
+    /// Tries again to write what a full disk has refused. Returns whether nothing waits any more.
+    pub(crate) fn write_backlog(&self) -> bool {
+        self.files().write_backlog().is_ok()
+    }
+
     // The files are usable even after a panic.
     fn files(&self) -> MutexGuard<'_, Files> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -141,23 +150,7 @@ impl Output {
 
 impl Write for &Output {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.files().write(data)
-    }
-
-    /// Counts what could not be written, so that readers hear of it.
-    fn write_all(&mut self, data: &[u8]) -> io::Result<()> {
-        let (mut files, mut rest) = (self.files(), data);
-        while !rest.is_empty() {
-            match files.write(rest) {
-                Ok(written) if written > 0 => rest = &rest[written..],
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                failed => {
-                    files.lost += rest.len() as u64;
-                    return failed.and(Err(io::ErrorKind::WriteZero.into()));
-                }
-            }
-        }
-        Ok(())
+        self.files().append(data).map(|()| data.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -186,9 +179,67 @@ struct Files {
     cut: u64,
     /// Number of bytes that could not be written.
     lost: u64,
+    /// What waits for space on the disk.
+    backlog: Vec<u8>,
+    /// Whether the container's `Cuts` has `cut`.
+    is_cut_saved: bool,
 }
 
 impl Files {
+    /// Fails if a part of `data` is lost.
+    fn append(&mut self, data: &[u8]) -> io::Result<()> {
+        let mut rest = data;
+        let Err(error) = self.write_backlog().and_then(|()| self.write_all(&mut rest)) else {
+            return Ok(());
+        };
+        let (waiting, lost) = rest.split_at(rest.len().min(MAX_BACKLOG_BYTES - self.backlog.len()));
+        self.backlog.extend_from_slice(waiting);
+        if lost.is_empty() {
+            return Ok(());
+        }
+        self.record_loss(lost.len());
+        Err(error)
+    }
+
+    fn write_backlog(&mut self) -> io::Result<()> {
+        if !self.is_cut_saved {
+            self.save(false)?;
+            self.is_cut_saved = true;
+        }
+        let mut backlog = mem::take(&mut self.backlog);
+        let mut rest = backlog.as_slice();
+        let written = self.write_all(&mut rest);
+        let written_bytes = backlog.len() - rest.len();
+        if written.is_err() {
+            backlog.drain(..written_bytes);
+            self.backlog = backlog;
+        }
+        written
+    }
+
+    /// Leaves in `data` what it has not written.
+    fn write_all(&mut self, data: &mut &[u8]) -> io::Result<()> {
+        while !data.is_empty() {
+            match self.write(data) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => *data = &data[written..],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn record_loss(&mut self, bytes: usize) {
+        self.lost += bytes as u64;
+        if self.lost > 0
+            && let Some((layout, id)) = &self.place
+            && let Err(error) = layout.set_unwritten_bytes(id, self.name, self.lost)
+        {
+            log_line!("cannot record that output was lost: {error}");
+        }
+    }
+
     fn keep(&mut self) {
         if let Some(place) = self.kept_later.take() {
             self.kept = create_kept(place);
@@ -203,7 +254,7 @@ impl Files {
             self.shown = None;
         }
         if bound > 0 && self.length >= bound {
-            self.rotate();
+            self.rotate()?;
         }
         if let Some((layout, id)) = &self.place {
             self.times.mark(
@@ -237,49 +288,44 @@ impl Files {
         Ok(written)
     }
 
-    /// Starts new files.
-    fn rotate(&mut self) {
-        self.save(true);
+    /// Starts new files, unless readers cannot be told of that.
+    fn rotate(&mut self) -> io::Result<()> {
+        self.save(true)?;
         let most = self.rotation.files.max(1) as usize;
         self.kept.iter_mut().chain(&mut self.shown).for_each(|series| series.rotate(most));
         self.cut += mem::take(&mut self.length);
-        self.save(false);
+        let saved = self.save(false);
+        self.is_cut_saved = saved.is_ok();
+        saved
     }
 
     /// Leaves one of the two.
     fn finish(&mut self) {
+        let _ = self.write_backlog();
+        let unwritten = mem::take(&mut self.backlog);
+        self.record_loss(unwritten.len());
         let is_copied = self.shown.take().is_some_and(|shown| shown.is_whole());
         self.kept_later.take_if(|_| is_copied);
         self.keep();
-        let has_rotated = self.cut > 0;
-        if let Some(kept) = self.kept.take().filter(|_| is_copied) {
-            if has_rotated {
-                self.save(true);
-            }
+        let Some(kept) = self.kept.take().filter(|_| is_copied) else { return };
+        if self.cut == 0 {
             kept.remove();
+        } else if self.save(true).is_ok() {
+            kept.remove();
+            if let Err(error) = self.save(false) {
+                log_line!("readers will miss output: {error}");
+            }
         }
-        if has_rotated || self.lost > 0 {
-            self.save(false);
-        }
-        self.lost = 0;
     }
 
-    fn save(&self, is_rotating: bool) {
-        let Some((layout, id)) = &self.place else { return };
+    fn save(&self, is_rotating: bool) -> io::Result<()> {
+        let Some((layout, id)) = &self.place else { return Ok(()) };
         let path = layout.cuts(id);
         let before = Cuts::load(layout, id);
         let mut cuts = Cuts { is_rotating, changes: before.changes + 1, ..before };
         *cuts.of_mut(self.name) = self.cut;
-        if self.lost > 0 {
-            cuts.lost.insert(self.name.to_owned(), self.lost);
-        }
-        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        let saved = made.map_err(|error| error.to_string()).and_then(|()| {
-            checkpoint::save_volatile(&path, &cuts).map_err(|error| error.to_string())
-        });
-        if let Err(error) = saved {
-            log_line!("readers will miss output: {error}");
-        }
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        checkpoint::save_volatile(&path, &cuts).map_err(io::Error::other)
     }
 }
 

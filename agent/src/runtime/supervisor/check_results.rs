@@ -23,6 +23,8 @@ pub(crate) struct CheckResults {
     tolerance: Option<Tolerance>,
     /// Consecutive failures of the check, since its first success.
     failures: Option<u32>,
+    /// Whether the file has `checked`. After a failed write, the next result tries again.
+    is_saved: bool,
 }
 
 impl CheckResults {
@@ -36,6 +38,7 @@ impl CheckResults {
             checked: Checked { check, ..Checked::default() },
             tolerance: monitoring.check.as_ref().and_then(|check| check.tolerance),
             failures: None,
+            is_saved: true,
         }
     }
 
@@ -47,6 +50,7 @@ impl CheckResults {
 
     /// Records a result of the check.
     pub(crate) fn found(&mut self, mut found: CheckResult) {
+        self.save();
         if let Some(tolerance) = self.tolerance {
             let verdict =
                 verdict(tolerance, &mut self.failures, self.since.elapsed(), found.is_success());
@@ -64,6 +68,7 @@ impl CheckResults {
     /// As in Mesos, failures in the first grace period are not counted. Every other failure is
     /// reported, and so is the first success after the start or after failures.
     pub(crate) fn is_well(&mut self, well: bool) -> bool {
+        self.save();
         let Some(health) = &self.health else { return false };
         let is_first = self.checked.healthy.is_none();
         if well {
@@ -85,9 +90,17 @@ impl CheckResults {
     fn changed(&mut self, is_health: bool) {
         self.checked.sequence += 1;
         self.checked.is_health = is_health;
-        if let Err(error) = checkpoint::save(&self.path, &self.checked) {
-            // The next change is reported together with this one.
-            log_line!("cannot write the results of checks: {error}");
+        self.is_saved = false;
+        self.save();
+    }
+
+    fn save(&mut self) {
+        if self.is_saved {
+            return;
+        }
+        match checkpoint::save(&self.path, &self.checked) {
+            Ok(()) => self.is_saved = true,
+            Err(error) => log_line!("cannot write the results of checks: {error}"),
         }
     }
 }

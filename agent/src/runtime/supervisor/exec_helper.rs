@@ -31,6 +31,7 @@ use super::{
 use crate::cgroup::Hierarchy;
 use crate::runtime::containers::{Command, Layout, SupervisorSpec};
 use crate::sandbox::archive::{Listing, RESULT_PREFIX, Root, Selection, Unpacker};
+use crate::sandbox::thinned;
 use crate::state::checkpoint::{self, CheckpointError};
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
@@ -316,19 +317,39 @@ fn is_in_sandbox(path: &Path) -> io::Result<bool> {
     Ok(!climbs && found.is_some_and(|found| found.starts_with(sandbox)))
 }
 
-/// The archive's paths begin with the last component of `path`.
+fn report_removed_files(listing: &Listing) {
+    if let Some(dir) = listing.source_directories().find(|dir| thinned::is_marked(dir)) {
+        log_line!(
+            "the node has removed unchanged input files or scratch files from {}; `headroom job fetch JOB --inputs` \
+             copies the inputs",
+            dir.display()
+        );
+    }
+}
+
+/// The archive's paths begin with the last component of `path`. After a success, standard error says what it lacks.
 fn pack(root: &Root, path: &str) -> io::Result<u8> {
     let listing = if let Some(path) = path.strip_prefix(RESULT_PREFIX).map(Path::new) {
         let output: Selection = serde_json::from_reader(io::stdin().take(MAX_SELECTION_BYTES))?;
         let mut listing = Listing::of_result(root, &output)?;
         if let Some(warning) = listing.warning() {
-            log_line!("headroom: {warning}");
+            log_line!("{warning}");
+        }
+        // A glob is not meant to match inputs.
+        if output.glob.is_empty() {
+            report_removed_files(&listing);
         }
         listing.strip_prefix(path.parent().unwrap_or(path));
         listing
     } else {
         let path = Path::new(path);
-        Listing::of_copy(root, path, path.file_name().unwrap_or(".".as_ref()).as_ref())?
+        let listing =
+            Listing::of_copy(root, path, path.file_name().unwrap_or(".".as_ref()).as_ref())?;
+        // The whole sandbox is copied as it is.
+        if path.file_name().is_some() {
+            report_removed_files(&listing);
+        }
+        listing
     };
     if listing.is_empty() {
         return Ok(NOT_FOUND);

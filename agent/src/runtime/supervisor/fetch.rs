@@ -61,14 +61,6 @@ pub(super) fn warn_about_image(spec: &ContainerSpec, errors: BorrowedFd<'_>) {
              `nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml`",
         );
     }
-    for (path, mount) in spec.saved_paths_in_mounts() {
-        warn(&format!(
-            "what the task writes below {} stays in the node's {}, and is not saved as {}; mount that elsewhere",
-            mount.target.display(),
-            mount.source.display(),
-            path.display()
-        ));
-    }
 }
 
 /// Fetches all that `launch` names, and exits.

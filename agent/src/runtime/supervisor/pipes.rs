@@ -6,6 +6,7 @@
 
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
@@ -23,6 +24,11 @@ const WINDOW_BYTES: usize = 1 << 20;
 /// The maximum capacity of a pipe (/proc/sys/fs/pipe-max-size by default), and so the maximum rest
 /// after its last writer has ended.
 const LAST_BYTES: usize = 1 << 20;
+
+/// Pause between attempts to write output to a full disk.
+const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
+/// The exit of a successful task waits so long for space for its output.
+const FULL_DISK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// So much of the end of each output is kept, for a hint about a failure.
 const TAIL_BYTES: usize = 2 << 10;
@@ -105,6 +111,21 @@ impl Pipes {
         }
         self.copied += copied;
         copied
+    }
+
+    /// Writes what a full disk has refused earlier. Returns when to try again, if it still does.
+    pub(super) fn write_backlog(&self) -> Option<Instant> {
+        let written = [&self.stdout, &self.stderr].map(|pipe| pipe.output.write_backlog());
+        written.contains(&false).then(|| Instant::now() + FULL_DISK_PAUSE)
+    }
+
+    /// Copies the rest, and waits for a while if the disk has no space for it.
+    pub(super) fn finish_when_writable(&mut self) {
+        self.finish();
+        let deadline = Instant::now() + FULL_DISK_TIMEOUT;
+        while self.write_backlog().is_some_and(|retry_at| retry_at < deadline) {
+            sleep(FULL_DISK_PAUSE);
+        }
     }
 
     /// Copies the rest, and closes the outputs.

@@ -155,11 +155,14 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
     };
     let missing = launch.cgroup.is_some() && groups.is_empty();
     let is_batch = !launch.spec.batch.is_empty();
-    let watch = Watch::new(dir, launch, Members::new(groups, outer), signals);
+    let mut watch = Watch::new(dir, launch, Members::new(groups, outer), signals);
     match recorded {
         // The agent has removed the container: nothing may run.
         Err(_) if !dir.exists() => Ok(()),
-        Err(error) => watch.never_started(&error.to_string()),
+        Err(error) => {
+            let reason = watch.failed("its supervisor cannot be recorded", &error);
+            watch.never_started(&reason)
+        }
         Ok(()) if missing => watch.never_started("its control group is missing"),
         Ok(()) if is_batch => watch.run_batch(),
         Ok(()) => watch.run(),

@@ -220,7 +220,11 @@ impl Watch {
     }
 
     /// Notes the cause of a failed step, and returns the message.
-    fn failed(&mut self, what: &str, error: &(dyn std::error::Error + 'static)) -> String {
+    pub(super) fn failed(
+        &mut self,
+        what: &str,
+        error: &(dyn std::error::Error + 'static),
+    ) -> String {
         self.start_failure = full_disk::cause(error);
         format!("{what}: {error}")
     }
@@ -376,7 +380,8 @@ impl Watch {
     /// for PMI has, whether the task asks for a subcontainer, and whether it has written output.
     fn sleep(&mut self, failure: Option<&OwnedFd>) -> [bool; 4] {
         let paused = self.pipes.as_mut().and_then(Pipes::paused_until);
-        let timeout = self.timeout(paused);
+        let retry_at = self.pipes.as_ref().and_then(Pipes::write_backlog);
+        let timeout = self.timeout(paused.or(retry_at));
         let reported = failure.iter().map(|pipe| pipe.as_fd());
         let written = self.pipes.iter().filter(|_| paused.is_none()).flat_map(Pipes::readers);
         let mut fds = vec![self.signals.as_fd()];
@@ -575,8 +580,12 @@ impl Watch {
             true => self.members.kill_all(LEFTOVER_TIMEOUT, |_, _| {}),
             false => Vec::new(),
         };
+        self.keep_linked_temporary_dirs();
         self.explain_failure();
-        if let Some(pipes) = self.pipes.take() {
+        if let Some(mut pipes) = self.pipes.take() {
+            if self.outcome == Some(Outcome::Exited(0)) && !self.ending.is_requested() {
+                pipes.finish_when_writable();
+            }
             pipes.close();
         }
         let mut usage = self.members.usage();

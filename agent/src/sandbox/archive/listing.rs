@@ -207,6 +207,11 @@ impl Listing {
         self.entries.is_empty()
     }
 
+    /// Relative to the root.
+    pub(crate) fn source_directories(&self) -> impl Iterator<Item = &Path> {
+        self.entries.values().filter(|it| it.metadata.is_dir()).map(|it| it.source.as_path())
+    }
+
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&Path) -> bool) {
         self.entries.retain(|path, _| is_kept(path));
     }

@@ -4,6 +4,7 @@
 
 use super::{
     listing::append_link,
+    modified::PAX_KEY,
     sparse::{BLOCK_BYTES, MAX_EXTENTS},
 };
 use std::{
@@ -12,7 +13,7 @@ use std::{
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
 };
-use tar::{Builder, EntryType, GnuExtSparseHeader, GnuHeader, Header};
+use tar::{Builder, EntryType, GnuExtSparseHeader, GnuHeader, Header, PaxExtensions};
 
 const MAX_NAME_BYTES: u64 = 64 << 10;
 
@@ -35,8 +36,8 @@ pub(crate) fn append_below(
         match header.entry_type() {
             EntryType::GNULongName => long_path = Some(read_name(&mut data)?),
             EntryType::GNULongLink => long_target = Some(read_name(&mut data)?),
-            // They could name a path outside of the directory.
-            EntryType::XHeader | EntryType::XGlobalHeader => return Err(malformed()),
+            EntryType::XHeader => copy_time(archive, &mut data)?,
+            EntryType::XGlobalHeader => return Err(malformed()),
             kind => {
                 let path = directory.join(long_path.take().unwrap_or(header.path()?.into_owned()));
                 match long_target.take().or(header.link_name()?.map(PathBuf::from)) {
@@ -60,6 +61,18 @@ pub(crate) fn append_below(
 
 fn malformed() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a result is not a whole archive")
+}
+
+/// Copies an extended header that has only a time. Other records could name a path outside of the directory.
+fn copy_time(archive: &mut Builder<impl Write>, data: impl Read) -> io::Result<()> {
+    let mut records = Vec::new();
+    data.take(BLOCK_BYTES).read_to_end(&mut records)?;
+    match PaxExtensions::new(&records).collect::<io::Result<Vec<_>>>()?.as_slice() {
+        [time] if time.key() == Ok(PAX_KEY) => {
+            archive.append_pax_extensions([(PAX_KEY, time.value_bytes())])
+        }
+        _ => Err(malformed()),
+    }
 }
 
 fn read_name(data: impl Read) -> io::Result<PathBuf> {

@@ -25,9 +25,21 @@ pub(crate) struct Root {
     dir: Arc<OwnedFd>,
     /// The absolute paths by which links can name it. The first that fits counts.
     aliases: Vec<PathBuf>,
+    temporary_dirs: Vec<TemporaryDir>,
     /// Whether the agent reads for a task, which can replace any file at any time. Otherwise this process has only
     /// the rights of the files' user, and needs neither `/proc` nor Linux 5.6.
     pub(super) is_privileged: bool,
+}
+
+/// A directory such as `/tmp` that a task has to itself. It counts as an entry of the sandbox.
+#[derive(Clone, Debug)]
+pub(crate) struct TemporaryDir {
+    /// Where the task sees it.
+    pub(crate) mount_point: &'static str,
+    /// Its name in the sandbox, to which it moves at the task's exit if links lead into it.
+    pub(crate) name: &'static str,
+    /// The directory until then.
+    pub(crate) in_use: Option<Arc<OwnedFd>>,
 }
 
 /// Where a path leads.
@@ -42,7 +54,11 @@ pub(super) struct Resolved {
 
 impl Root {
     pub(crate) fn of_sandbox(dir: OwnedFd, aliases: Vec<PathBuf>) -> Self {
-        Self { dir: Arc::new(dir), aliases, is_privileged: true }
+        Self { dir: Arc::new(dir), aliases, temporary_dirs: Vec::new(), is_privileged: true }
+    }
+
+    pub(crate) fn with_temporary_dirs(self, temporary_dirs: Vec<TemporaryDir>) -> Self {
+        Self { temporary_dirs, ..self }
     }
 
     /// For a process that has become the sandbox's user.
@@ -53,18 +69,28 @@ impl Root {
     /// The root directory of this machine, and where `path` is below it.
     pub(super) fn around(path: &Path) -> io::Result<(Self, PathBuf)> {
         let dir = open("/", OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
-        let root = Self { dir: Arc::new(dir), aliases: vec!["/".into()], is_privileged: false };
+        let root = Self::of_sandbox(dir, vec!["/".into()]).unprivileged();
         Ok((root, path.canonicalize()?.iter().skip(1).collect()))
+    }
+
+    /// The directory that has a path, and the path below that.
+    fn locate(&self, path: &Path) -> (&OwnedFd, PathBuf) {
+        let in_use = self
+            .temporary_dirs
+            .iter()
+            .find_map(|it| Some((it.in_use.as_ref()?, path.strip_prefix(it.name).ok()?)));
+        let (dir, rest) = in_use.unwrap_or((&self.dir, path));
+        (dir, Path::new(".").join(rest))
     }
 
     /// Opens a file, directory or link with `O_PATH`. `None`: nothing is there.
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<File>> {
-        let path = Path::new(".").join(path);
+        let (dir, path) = self.locate(path);
         let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let found = if self.is_privileged {
-            safe_path::open(&*self.dir, &path, flags)
+            safe_path::open(dir, &path, flags)
         } else {
-            openat(&*self.dir, &path, flags, Mode::empty())
+            openat(dir, &path, flags, Mode::empty())
         };
         match found {
             Err(Errno::ENOENT | Errno::ENOTDIR) => Ok(None),
@@ -82,7 +108,8 @@ impl Root {
             safe_path::read(&found.into())?
         } else {
             let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-            openat(&*self.dir, path, flags, Mode::empty())?
+            let (dir, path) = self.locate(path);
+            openat(dir, &path, flags, Mode::empty())?
         };
         Ok(Some(file.into()))
     }
@@ -109,7 +136,7 @@ impl Root {
         while let Some(step) = steps.pop() {
             if step != ".." {
                 resolved.path.push(step);
-            } else if !resolved.path.pop() {
+            } else if self.is_temporary_dir(&resolved.path) || !resolved.path.pop() {
                 return None;
             }
             resolved.visited.push(resolved.path.clone());
@@ -128,11 +155,27 @@ impl Root {
         Some(resolved)
     }
 
-    /// The components of `path`, the last one first. An absolute path moves `start` to the root.
+    fn is_temporary_dir(&self, path: &Path) -> bool {
+        self.temporary_dirs.iter().any(|it| path == Path::new(it.name))
+    }
+
+    /// The directory in which an absolute path begins, relative to the root, and the rest of that path.
+    fn split_absolute<'a>(&self, path: &'a Path) -> Option<(&'static str, &'a Path)> {
+        if let Some(rest) = self.aliases.iter().find_map(|alias| path.strip_prefix(alias).ok()) {
+            return Some(("", rest));
+        }
+        self.temporary_dirs.iter().find_map(|it| {
+            let rest = path.strip_prefix(it.mount_point).ok()?;
+            self.find(Path::new(it.name)).ok()?.map(|_| (it.name, rest))
+        })
+    }
+
+    /// The components of `path`, the last one first. An absolute path moves `start`.
     fn steps_of(&self, mut path: &Path, start: &mut PathBuf) -> Option<Vec<OsString>> {
         if path.is_absolute() {
-            path = self.aliases.iter().find_map(|alias| path.strip_prefix(alias).ok())?;
-            start.clear();
+            let (top, rest) = self.split_absolute(path)?;
+            *start = top.into();
+            path = rest;
         }
         Some(path.iter().rev().filter(|step| *step != ".").map(OsString::from).collect())
     }

@@ -84,7 +84,7 @@ fn a_checkpoint_warns_of_an_output_behind_a_link_out_of_the_sandbox() {
     let carried = [Selection::of_pattern("out/rows")];
     let listing = Listing::of_checkpoint(&root, "state", &carried).unwrap();
     assert_eq!(lines(&listing), ["state ", "state/model old"]);
-    assert!(listing.warning().unwrap().ends_with(": out/rows"));
+    assert!(listing.warning().unwrap().contains(": out/rows;"));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Unpacks tar archives into a folder and never out of it, with the rights of the folder's user.
 
+use super::Modified;
 use crate::sandbox::removal::remove_tree;
 use std::{
     collections::BTreeMap,
@@ -8,7 +9,7 @@ use std::{
     io::{self, Read},
     iter::successors,
     os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::{Component, Path, PathBuf},
 };
 
 const OWNER_RWX: u32 = 0o700;
@@ -20,20 +21,27 @@ pub struct Unpacker {
     /// Whether a directory can take the place of a file, and the reverse.
     replaces_any_type: bool,
     read_only: BTreeMap<PathBuf, Permissions>,
+    /// They are set last, because each new entry changes the time of its folder.
+    folder_times: BTreeMap<PathBuf, Modified>,
 }
 
 impl Unpacker {
     /// The folder is created with the first entry.
     #[must_use]
     pub fn new(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), replaces_any_type: false, read_only: BTreeMap::new() }
+        Self {
+            folder: folder.to_owned(),
+            replaces_any_type: false,
+            read_only: BTreeMap::new(),
+            folder_times: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn replacing(folder: &Path) -> Self {
         Self { replaces_any_type: true, ..Self::new(folder) }
     }
 
-    /// Unpacks the entries that `is_wanted` accepts, and restores the modes.
+    /// Unpacks the entries that `is_wanted` accepts, and restores the times and modes of folders.
     ///
     /// # Errors
     /// Those of `is_wanted`; the archive is damaged or leads out of the folder; a file cannot be written.
@@ -48,6 +56,7 @@ impl Unpacker {
                 self.add(&mut entry)?;
             }
         }
+        self.restore_times()?;
         self.restore_modes()
     }
 
@@ -72,6 +81,15 @@ impl Unpacker {
         if !entry.unpack_in(&self.folder).map_err(with_cause)? {
             return Err(io::Error::other(format!("{} leads out of its folder", path.display())));
         }
+        match Modified::of_entry(entry)? {
+            Some(time) if kind.is_dir() => _ = self.folder_times.insert(path.clone(), time),
+            Some(time) if kind.is_file() || kind.is_gnu_sparse() || kind.is_symlink() => {
+                // As `unpack_in` has done, which has also checked the way there.
+                let steps = path.components().filter(|step| matches!(step, Component::Normal(_)));
+                time.apply(&self.folder.join(steps.collect::<PathBuf>()))?;
+            }
+            _ => {}
+        }
         if kind.is_dir()
             && entry.header().mode().is_ok_and(|mode| mode & OWNER_RWX != OWNER_RWX)
             && let Some(place) = self.place_of(&path)
@@ -88,6 +106,17 @@ impl Unpacker {
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
+    }
+
+    pub(crate) fn restore_times(&self) -> io::Result<()> {
+        for (path, time) in &self.folder_times {
+            if let Some(place) = self.place_of(path)
+                && fs::symlink_metadata(&place).is_ok_and(|found| found.is_dir())
+            {
+                time.apply(&place)?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn restore_modes(self) -> io::Result<()> {

@@ -136,6 +136,7 @@ impl Unpacking<'_> {
             }
             unpacker.add(&mut entry).map_err(|error| self.damaged(error))?;
         }
+        unpacker.restore_times().map_err(|error| self.uri.write(self.sandbox, error))?;
         // The folders of other inputs stay writable, because later ones are unpacked over them.
         if self.uri.replaces.is_some() {
             unpacker.restore_modes().map_err(|error| self.uri.write(self.sandbox, error))?;

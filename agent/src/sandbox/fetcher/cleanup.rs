@@ -4,7 +4,10 @@
 //! This runs as the agent's user, so every path is resolved beneath the sandbox.
 
 use super::{Uri, archive::Kind};
-use crate::{sandbox::content, sys::safe_path};
+use crate::{
+    sandbox::{archive::Modified, content, thinned},
+    sys::safe_path,
+};
 use nix::{
     fcntl::{AtFlags, OFlag},
     sys::stat::{SFlag, fstatat},
@@ -16,14 +19,14 @@ use std::{
     io,
     os::{fd::OwnedFd, unix::fs::MetadataExt as _},
     path::{Component, Path, PathBuf},
-    time::{Duration, SystemTime},
 };
 
-/// The modification time of the copy of a single file, in seconds since 1970: the first that ZIP files can hold.
-const UNCHANGED_S: u64 = 315_619_200;
+/// The first time that ZIP files can hold.
+const DEFAULT_TIME_NS: u64 = 315_619_200 * 1_000_000_000;
 
-pub(super) fn unchanged_time() -> SystemTime {
-    SystemTime::UNIX_EPOCH + Duration::from_secs(UNCHANGED_S)
+/// The modification time of the copy of a single file. A temporary one needs a known time, by which a change shows.
+pub(super) fn time_of_copy_ns(uri: &Uri) -> Option<u64> {
+    uri.modified_ns.or(uri.temporary.then_some(DEFAULT_TIME_NS))
 }
 
 /// `input`: the cached file of `uri`.
@@ -34,7 +37,8 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
     let name = uri.file_name().map_err(io::Error::other)?;
     match uri.archive_kind(&name) {
         None => {
-            if let Some(copy) = Candidate::open(uri, sandbox, Path::new(&name), UNCHANGED_S)
+            if let Some(time) = time_of_copy_ns(uri).map(Modified::from_ns)
+                && let Some(copy) = Candidate::open(uri, sandbox, Path::new(&name), time)
                 && content::is_equal(&copy.file, input)?
             {
                 copy.remove();
@@ -47,8 +51,8 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
                 let mut entry = entry?;
                 let path = entry.path()?.into_owned();
                 // Unpacking makes 1 of 0.
-                let modified_s = entry.header().mtime()?.max(1);
-                let Some(copy) = Candidate::open(uri, sandbox, &path, modified_s) else { continue };
+                let time = Modified::of_entry(&mut entry)?.unwrap_or(Modified::new(1, 0));
+                let Some(copy) = Candidate::open(uri, sandbox, &path, time) else { continue };
                 let inode = copy.file.metadata()?.ino();
                 let is_unchanged = match entry.link_name()?.map(|first| first.into_owned()) {
                     Some(first) => inodes.get(&first) == Some(&inode),
@@ -73,10 +77,12 @@ struct Candidate {
     parent: OwnedFd,
     name: PathBuf,
     file: File,
+    /// Whether `parent` is the sandbox itself.
+    is_at_top: bool,
 }
 
 impl Candidate {
-    fn open(uri: &Uri, sandbox: &OwnedFd, path: &Path, modified_s: u64) -> Option<Self> {
+    fn open(uri: &Uri, sandbox: &OwnedFd, path: &Path, time: Modified) -> Option<Self> {
         let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
         if uri.keeps(&path) {
             return None;
@@ -86,8 +92,7 @@ impl Candidate {
         let parent = safe_path::open(sandbox, &parent, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
         let found = fstatat(&parent, &name, AtFlags::AT_SYMLINK_NOFOLLOW).ok()?;
         if found.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFREG.bits()
-            || found.st_mtime_nsec != 0
-            || u64::try_from(found.st_mtime) != Ok(modified_s)
+            || Modified::new(found.st_mtime, found.st_mtime_nsec) != time
             || found.st_size - found.st_blocks * 512 > MAX_HOLE_BYTES
         {
             return None;
@@ -95,19 +100,30 @@ impl Candidate {
         let file = File::from(
             safe_path::open(&parent, &name, OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).ok()?,
         );
-        (file.metadata().ok()?.ino() == found.st_ino).then_some(Self { parent, name, file })
+        (file.metadata().ok()?.ino() == found.st_ino).then_some(Self {
+            parent,
+            name,
+            file,
+            is_at_top: path.iter().count() == 1,
+        })
     }
 
     /// What cannot be removed goes with the sandbox.
     fn remove(self) {
-        let _ = unlinkat(&self.parent, &self.name, UnlinkatFlags::NoRemoveDir);
+        let remove = || Ok(unlinkat(&self.parent, &self.name, UnlinkatFlags::NoRemoveDir)?);
+        let _ = if self.is_at_top { remove() } else { thinned::remove_from(&self.parent, remove) };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{fs, io::Seek as _, os::unix::fs::symlink};
+    use std::{
+        fs,
+        io::Seek as _,
+        os::unix::fs::symlink,
+        time::{Duration, SystemTime},
+    };
 
     #[test]
     fn only_unchanged_copies_inside_the_sandbox_go() {

@@ -42,6 +42,9 @@ pub struct Uri {
     /// For a tar archive: the directory of the sandbox that is removed before it is unpacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// For an input file that is not unpacked: its modification time, in nanoseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub modified_ns: Option<u64>,
 }
 
 impl From<wire::Uri> for Uri {
@@ -58,6 +61,7 @@ impl From<wire::Uri> for Uri {
             temporary: uri.temporary,
             keep: uri.keep,
             replaces: Some(uri.replaces).filter(|path| !path.is_empty()),
+            modified_ns: uri.modified_ns,
         }
     }
 }

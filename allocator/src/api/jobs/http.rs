@@ -145,7 +145,7 @@ async fn logs(
         read.data.extend(next.data);
         read = v1::ReadLogResponse { data: read.data, ..next };
     }
-    let v1::ReadLogResponse { data, next_offset, ended } = read;
+    let v1::ReadLogResponse { data, next_offset, ended, .. } = read;
     let headers = [
         (header::CONTENT_TYPE.as_str(), "application/octet-stream".to_owned()),
         (header::X_CONTENT_TYPE_OPTIONS.as_str(), "nosniff".to_owned()),

@@ -9,7 +9,7 @@ use crate::{
 };
 use headroom_allocator_core::{authorize::Thing, ids::TaskHandle};
 use headroom_jobs::job::Job;
-use headroom_proto::v1;
+use headroom_proto::{jobs::INPUT_SCHEME, v1};
 use headroom_server::log::AUDIT;
 use tonic::Status;
 use tracing::info;
@@ -28,7 +28,19 @@ fn attempt_in(start_id: &str) -> Result<Option<TaskHandle>, Status> {
 }
 
 /// The ID of the stored file that a request names.
-fn file_id(job: &Job, task_id: &str, request: &v1::ResultRequest) -> Result<String, Status> {
+fn file_id(
+    job: &Job,
+    task: Option<v1::TaskRecord>,
+    request: &v1::ResultRequest,
+) -> Result<String, Status> {
+    if !request.input.is_empty() {
+        let uri = job.inputs().find(|uri| **uri == request.input);
+        let id = uri.and_then(|uri| uri.strip_prefix(INPUT_SCHEME));
+        return Ok(id
+            .ok_or_else(|| wrong("input", "is none of the job's input files"))?
+            .to_owned());
+    }
+    let task_id: &str = &only(task)?.task_id;
     if request.checkpoint {
         let position = job.spec().position(task_id);
         let newest =
@@ -56,10 +68,9 @@ impl JobService {
     ) -> Result<ChunkStream, Status> {
         let (selected, task) =
             self.find_own(rights, request.job.clone(), |name| Thing::Output(name)).await?;
-        let task_id = only(task)?.task_id;
         let direct = request.direct;
         let id = self.driver.peek_jobs(move |_, jobs| {
-            file_id(jobs.engine.job(selected.number).ok_or_else(gone)?, &task_id, &request)
+            file_id(jobs.engine.job(selected.number).ok_or_else(gone)?, task, &request)
         });
         let id = id.await??;
         let id = id.parse().map_err(|_| Status::internal(format!("{id} is no ID of a file")))?;

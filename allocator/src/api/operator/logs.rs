@@ -265,8 +265,9 @@ fn read_file(
     }
 }
 
-fn chunk_out(v1::FileChunk { data, next_offset, ended, .. }: v1::FileChunk) -> v1::ReadLogResponse {
-    v1::ReadLogResponse { data, next_offset, ended }
+fn chunk_out(chunk: v1::FileChunk) -> v1::ReadLogResponse {
+    let v1::FileChunk { data, next_offset, ended, skipped_bytes, unwritten_bytes, .. } = chunk;
+    v1::ReadLogResponse { data, next_offset, ended, skipped_bytes, unwritten_bytes }
 }
 
 fn find_start(

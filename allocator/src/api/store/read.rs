@@ -200,10 +200,13 @@ fn read_tail(tail: &v1::OutputTail, request: &v1::ReadFile) -> v1::FileChunk {
         }
     };
     let container_id = request.container_id.clone();
+    let gap_bytes = if at == tail.data.len() { tail.unwritten_bytes } else { 0 };
     v1::FileChunk {
         ended: data.is_empty(),
         data,
-        next_offset: start + used as u64,
+        next_offset: start + used as u64 + gap_bytes,
+        skipped_bytes: start - request.offset,
+        unwritten_bytes: tail.unwritten_bytes,
         container_id,
         ..v1::FileChunk::default()
     }

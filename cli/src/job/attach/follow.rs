@@ -142,7 +142,7 @@ async fn follow(
             }
         };
         unreadable_since = None;
-        missing.lost_bytes += piece.lost_bytes;
+        missing.lost_bytes += piece.gap.bytes();
         let is_last = piece.ended || (has_ended && piece.data.is_empty());
         // A pager can block this write for hours. Other tasks must continue.
         let written = block_in_place(|| {

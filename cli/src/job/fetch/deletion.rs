@@ -14,7 +14,7 @@ use crate::{cp, output};
 
 pub(super) struct Arrived {
     pub(super) result: OutputResult,
-    /// As [`results::copy`] returns them.
+    /// As in [`results::Copied`].
     pub(super) copies: Vec<(PathBuf, bool)>,
 }
 
@@ -80,7 +80,10 @@ impl Transfer {
                 .await
             };
             // The node of a stored result may be gone.
-            deleted.await.or_else(|failure| if is_stored { Ok(()) } else { Err(failure) })?;
+            deleted
+                .await
+                .map(drop)
+                .or_else(|failure| if is_stored { Ok(()) } else { Err(failure) })?;
         }
         Ok(())
     }

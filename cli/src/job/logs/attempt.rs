@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
-use crate::log_reader::{LogReader, OutputSink, Piece, Stream, Tail, note_gap, write_failure};
+use crate::log_reader::{LogReader, OutputSink, Piece, Stream, Tail, report_gap, write_failure};
 use crate::output::{self, Output, Tone, paint};
 
 /// Maximum number of chunks that are read of one stream while others wait for their turn.
@@ -38,7 +38,6 @@ struct StreamLog {
     sink: OutputSink,
     /// What was read before it was this attempt's turn.
     ahead: Option<Result<Piece, Status>>,
-    has_read: bool,
     has_ended: bool,
 }
 
@@ -54,13 +53,13 @@ pub(super) fn reader(client: &Client, attempt: &TaskAttempt, stream: Stream) -> 
 }
 
 /// Reads all that there is now, and keeps the last lines.
-pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Vec<u8>, Status> {
+pub(super) async fn read_tail(reader: &mut LogReader, lines: u32) -> Result<Piece, Status> {
     let mut tail = Tail::new(lines);
     loop {
         let piece = reader.next().await?;
-        tail.push(&piece.data);
+        tail.push(&piece);
         if piece.caught_up || piece.ended {
-            return Ok(tail.into_bytes());
+            return Ok(tail.into_piece());
         }
     }
 }
@@ -124,10 +123,11 @@ async fn keep_tails(logs: &mut Vec<AttemptLog>, lines: u32) {
         }
         for (stream, left) in log.streams.iter_mut().zip(&mut left) {
             let tail = read_tail(&mut stream.reader, *left).await;
-            let found =
-                tail.iter().flat_map(|tail| tail.split_inclusive(|byte| *byte == b'\n')).count();
-            stream.ahead =
-                Some(tail.map(|data| Piece { data, lost_bytes: 0, caught_up: true, ended: false }));
+            let found = tail
+                .iter()
+                .flat_map(|tail| tail.data.split_inclusive(|byte| *byte == b'\n'))
+                .count();
+            stream.ahead = Some(tail);
             *left = left.saturating_sub(u32::try_from(found).unwrap_or(u32::MAX));
         }
     }
@@ -145,7 +145,7 @@ impl AttemptLog {
                     sink = sink.with_prefix(format!("{} | ", attempt.task_id));
                 }
                 let reader = reader(client, attempt, stream).with_timestamps(format.timestamps);
-                StreamLog { reader, sink, ahead: None, has_read: false, has_ended: false }
+                StreamLog { reader, sink, ahead: None, has_ended: false }
             });
         let (client, attempt, streams) = (client.clone(), attempt.clone(), streams.collect());
         Self { client, attempt, format, streams, is_done: false, is_unread: false }
@@ -191,7 +191,7 @@ impl AttemptLog {
                     None => stream.reader.next().await,
                 };
                 let piece = piece.map_err(Interrupted::Read)?;
-                note_gap(&piece, !std::mem::replace(&mut stream.has_read, true));
+                self.is_unread |= report_gap(&self.attempt.task_id, piece.gap);
                 stream.sink.write(&piece.data).map_err(Interrupted::Write)?;
                 stream.has_ended = piece.ended;
                 if piece.caught_up || piece.ended {

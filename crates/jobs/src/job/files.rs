@@ -151,12 +151,7 @@ impl Job {
         if let Some(result) = TaskResult::due(attempt, outputs, until_ms) {
             let sequence = self.header.sequence;
             let replaced_in = (!counts).then_some(sequence);
-            self.results.add(TaskResult {
-                sequence,
-                replaced_in,
-                warning: warning.into(),
-                ..result
-            });
+            self.results.add(TaskResult { sequence, replaced_in, ..result });
         }
     }
 

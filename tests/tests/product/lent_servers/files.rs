@@ -28,10 +28,11 @@ fn random_trees_arrive_as_cp_copies_them() {
     ann.until("headroom inspect stored | grep 'in the store'");
     let operator = cluster.operator();
     operator.write_file("trees.py", include_str!("files/trees.py"));
-    for tar in ["tar -xf", "python3 -m tarfile -e"] {
-        let line =
-            format!("rm -rf out; {tar} $(grep -la out/11/ state/inputs/*-*); {describe} out");
-        check(operator, &line, &expected);
+    for (tar, flag) in [("tar -xf", ""), ("python3 -m tarfile -e", "--no-link-times")] {
+        let line = format!(
+            "rm -rf out; {tar} $(grep -la out/11/ state/inputs/*-*); {describe} out {flag}"
+        );
+        check(operator, &line, &ann.out(&format!("{describe} copy {flag}")));
     }
     for line in [
         format!("for _ in 1 2; do {run} -o out {make} out; done; {describe} out"),
@@ -55,9 +56,8 @@ fn links_in_results_work_without_their_sandbox() {
     let ann = cluster.laptop.shell("ann");
     let task = "--upload data -o out -o f -o '*.pt' sh -c 'mkdir out scratch; echo m > scratch/m; echo real > out/real
         ln -s ../scratch/m out/rel; ln -s $PWD/out/real out/abs; ln -s ~/out/real out/home; ln -s ../data out/input
-        ln -s /etc/passwd out/far; echo o > o; ln -s $PWD/o f; ln -s o best.pt; ln o z.pt; truncate -s 17G out/holes'";
-    let done = ann.run(&format!("echo data > data; headroom run {task}"));
-    assert!(done.code == 0 && done.err.contains("out/far -> /etc/passwd"), "{done:?}");
+        echo o > o; ln -s $PWD/o f; ln -s o best.pt; ln o z.pt; truncate -s 17G out/holes'";
+    ann.out(&format!("echo data > data; headroom run {task}"));
     ann.out(&format!("headroom run --queue --wait -n links {task}"));
     ann.until("headroom inspect links | grep 'in the store'");
     let read =
@@ -75,6 +75,75 @@ fn links_in_results_work_without_their_sandbox() {
         "mkdir app; touch app/a; ln -s $PWD/app/a app/b; headroom run --dir app readlink b 2>&1";
     assert_eq!(ann.out(input), "a");
     ann.out("touch other; headroom run --dir app --upload other:a true 2>&1 | grep 'another upload replaces: a$'");
+}
+
+#[test]
+fn single_input_files_keep_their_times() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let time = "1000000000.123456789";
+    ann.out(&format!("touch -d @{time} a"));
+    assert_eq!(ann.out("headroom run --upload a -o b sh -c 'cp -p a b'; stat -c %.9Y b"), time);
+    let array =
+        "headroom run -n two --array 1-2 --wait --upload a stat -c %.9Y a >&2; headroom logs two-2";
+    assert_eq!(ann.out(array), time);
+    cluster.nodes[0].shell("root").until("! find state/slaves -path '*/two-*' -name a | grep .");
+}
+
+#[test]
+fn links_into_the_own_tmp_of_a_task_bring_their_content() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let task = "-o out -o top sh -c 'mkdir out /var/tmp/d; echo a$HEADROOM_INDEX > /tmp/a; echo b > /var/tmp/d/b
+        ln -s /tmp/a out/a; ln -s /var/tmp/d top'";
+    assert_eq!(ann.out(&format!("headroom run {task}; cat out/a top/b | xargs")), "a b");
+    ann.out(&format!("headroom run -n many --array 1-20%1 --wait {task}"));
+    let fetched = ann.out("headroom job fetch many --delete >&2; cat many/{1..20}/out/a | xargs");
+    assert_eq!(fetched, ann.out("echo a{1..20}"));
+
+    ann.out(
+        "headroom run --queue -n saved --checkpoint state --checkpoint-interval 1s sh -c '
+        echo step > /tmp/n; ln -s /tmp/n state/n; sleep 600'",
+    );
+    ann.until("headroom job fetch saved --checkpoint; grep step saved/state/n");
+}
+
+#[test]
+fn a_result_without_the_target_of_a_link_is_an_error_and_is_not_deleted() {
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    let task =
+        "-o out sh -c 'mkdir out; echo r > out/r; echo s > /dev/shm/s; ln -s /dev/shm/s out/s'";
+    let done = ann.run(&format!("headroom run {task}"));
+    assert!(done.code == 125 && done.err.contains("out/s -> /dev/shm/s"), "{done:?}");
+    ann.out(&format!("headroom run --queue -n short {task}"));
+    ann.until("headroom inspect short | grep 'in the store'");
+    for _ in 0..2 {
+        ann.fails("rm -rf short; headroom job fetch short --delete", "out/s -> /dev/shm/s");
+        assert_eq!(ann.out("cat short/out*/r"), "r");
+    }
+}
+
+#[test]
+fn the_inputs_of_a_sweep_can_be_fetched_and_their_rest_in_a_sandbox_is_no_copy() {
+    needs!(Git);
+    let Some(cluster) = with_one_node("", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "mkdir -p app/src; echo code > app/src/main.py; echo 1 > conf; touch -r app/src app/src/main.py
+        headroom run -n sweep --array 1-2 --wait --dir app --upload conf:etc/conf touch src/main.pyc",
+    );
+    cluster.nodes[0].shell("root").until("! find state/slaves -name main.py | grep .");
+    ann.fails("headroom job fetch sweep-1 rest -o src", "--inputs");
+    ann.fails("headroom cp sweep-1:src rest", "--inputs");
+    ann.out(
+        "headroom job fetch sweep old --inputs; diff -r app/src old/src; cmp conf old/etc/conf",
+    );
+    ann.fails("headroom job fetch sweep app --inputs", "app is not empty");
+    cluster
+        .laptop
+        .shell("bob")
+        .fails("headroom job fetch ann/sweep --inputs", "another user's job");
 }
 
 #[test]

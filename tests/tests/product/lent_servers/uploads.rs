@@ -55,7 +55,7 @@ fn a_python_project_learns_what_it_lacks_and_can_bring_it() {
 }
 
 #[test]
-fn an_upload_that_breaks_starts_nothing_and_can_be_repeated() {
+fn an_upload_that_breaks_is_repeated() {
     let Some(mut cluster) = ReferenceCluster::start() else { return };
     let line = "headroom run --upload large sh -c 'cksum < large'";
     let sum = cluster.laptop.shell("ann").out("head -c 30M /dev/urandom > large; cksum < large");
@@ -71,10 +71,12 @@ fn an_upload_that_breaks_starts_nothing_and_can_be_repeated() {
     });
     cluster.kill_allocator();
     cluster.laptop.shell("ann").out("kill -CONT $(cat pid)");
-    let broken = client.done();
-    assert!(broken.code == 125 && broken.err.contains("nothing was started"), "{broken:?}");
     cluster.start_allocator();
-    assert_eq!(cluster.laptop.shell("ann").out(line), sum);
+    let done = client.done();
+    assert!(
+        done.code == 0 && done.out.trim_end() == sum && done.err.contains("trying again"),
+        "{done:?}"
+    );
 }
 
 #[test]

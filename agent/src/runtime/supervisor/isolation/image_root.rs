@@ -6,7 +6,7 @@
 
 use crate::{
     runtime::{
-        containers::{SupervisorSpec, WORKING_DIR_ATTRIBUTE},
+        containers::{IMAGE_CHANGES_DIR, SupervisorSpec, WORKING_DIR_ATTRIBUTE},
         supervisor::{hosts, user::TaskUser},
     },
     sandbox::{
@@ -126,7 +126,7 @@ pub(super) fn create(
     shown: &Shown,
     (launch, user): (&SupervisorSpec, Option<&TaskUser>),
 ) -> io::Result<OwnedFd> {
-    let [upper, work, root] = ["upper", "work", "root"].map(|name| private.join(name));
+    let [upper, work, root] = [IMAGE_CHANGES_DIR, "work", "root"].map(|name| private.join(name));
     [&upper, &work, &root].into_iter().try_for_each(fs::create_dir)?;
     let owner = user.map_or((Uid::effective(), Gid::effective()), TaskUser::ids);
     lchown(&upper, Some(owner.0.as_raw()), Some(owner.1.as_raw()))?;

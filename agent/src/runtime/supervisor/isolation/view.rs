@@ -18,7 +18,9 @@ use super::image_root::{self, OwnRoot, SUBCONTAINER_ROOT, Shown, at, open_withou
 use super::node_mounts::{MountTable, NodeMounts, detach};
 use super::reuse::Reuse;
 use crate::runtime::containers::batch::shares_container;
-use crate::runtime::containers::{Isolation, Layout, SupervisorSpec, outer_sandbox, private_dir};
+use crate::runtime::containers::{
+    Isolation, Layout, SupervisorSpec, TEMPORARY_DIRS, outer_sandbox, private_dir, temporary_dir,
+};
 use crate::runtime::supervisor::{hosts, user::TaskUser};
 use crate::sandbox::cache_entry::CONTENT;
 use crate::sys::mount_api::{
@@ -37,7 +39,7 @@ pub(super) const NODE_SERVICES: [&str; 8] = [
     "/run/opengl-driver",
     "/run/current-system",
 ];
-const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
+const TEMPORARY: [&str; 2] = [TEMPORARY_DIRS[0].0, TEMPORARY_DIRS[1].0];
 const SHARED_MEMORY: &str = "/dev/shm";
 const TERMINALS: &str = "/dev/pts";
 /// With a file system of its own, a task also cannot take the terminals that `kernel.pty.reserve` keeps for the node.
@@ -299,7 +301,7 @@ impl View {
     /// Adds what the task has to itself.
     fn add_private(&mut self, private: &Path, memory_bytes: u64) -> io::Result<()> {
         for (number, path) in TEMPORARY.iter().enumerate() {
-            let own = private.join(number.to_string());
+            let own = temporary_dir(private, number);
             fs::create_dir_all(&own)?;
             fs::set_permissions(&own, Permissions::from_mode(0o1777))?;
             self.add(Path::new(path), |_| copy_of(&own, true))?;

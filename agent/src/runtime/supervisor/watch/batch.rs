@@ -40,9 +40,15 @@ impl Watch {
         let (tasks, until) =
             (std::mem::take(&mut self.launch.spec.batch), Instant::now() + BATCH_TIME);
         let container = self.launch.clone();
-        let results = ResultWriter::create(&self.dir, tasks.len());
-        let (Ok(results), Some(layout)) = (results, Layout::of_container(&self.dir)) else {
-            return self.never_started("the file for its results cannot be written");
+        let results = match ResultWriter::create(&self.dir, tasks.len()) {
+            Ok(results) => results,
+            Err(error) => {
+                let reason = self.failed("the file for its results cannot be written", &error);
+                return self.never_started(&reason);
+            }
+        };
+        let Some(layout) = Layout::of_container(&self.dir) else {
+            return self.never_started("its state directory is missing");
         };
         if container.spec.no_new_privs {
             Confinement::drop_capabilities_of_children();

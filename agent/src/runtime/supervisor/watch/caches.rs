@@ -42,6 +42,14 @@ impl Watch {
                 pipes.writers()[usize::from(!self.launch.spec.one_output)],
             );
         }
+        if let Some((path, mount)) = self.launch.spec.saved_paths_in_mounts().first() {
+            return Err(format!(
+                "what it writes below {} would stay in the node's {}, and not be saved as {}; mount that elsewhere",
+                mount.target.display(),
+                mount.source.display(),
+                path.display()
+            ));
+        }
         if self.launch.spec.command == Command::Argv(Vec::new()) {
             return Err("its image has no default command; name one".to_owned());
         }

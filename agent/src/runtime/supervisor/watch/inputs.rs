@@ -103,6 +103,22 @@ impl Watch {
         TemporaryInputs::of(&self.launch).remove(&self.dir);
     }
 
+    /// Must come before the exit is recorded, after which the temporary directories are deleted.
+    pub(super) fn keep_linked_temporary_dirs(&self) {
+        // An init stays for the next task of a batch only if they are empty.
+        if self.launch.spec.isolation.is_some()
+            && self.init.is_none()
+            && let Some(layout) = Layout::of_container(&self.dir)
+            && let Err(error) = layout.keep_linked_temporary_dirs(
+                &self.dir,
+                &self.launch.sandbox,
+                &self.launch.spec.saved_paths(),
+            )
+        {
+            log_line!("cannot keep the temporary files that results link to: {error}");
+        }
+    }
+
     /// An input to which a result links is stored with that, so it cannot move on.
     fn keep_linked_inputs(&mut self) {
         if self.spare.is_some()

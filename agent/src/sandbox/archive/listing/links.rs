@@ -25,7 +25,10 @@ impl Listing {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
-        Some(format!("the targets of these links are not included: {}{others}", named.join(", ")))
+        Some(format!(
+            "the targets of these links are not included: {}{others}; have the task copy them in place of the links",
+            named.join(", ")
+        ))
     }
 
     /// The other paths of the sandbox that the archive needs, because its links lead there.

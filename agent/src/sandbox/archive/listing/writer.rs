@@ -1,7 +1,10 @@
 //! Writes a listing in the format of GNU tar.
 
 use super::{Content, Entry, FileState, Listing, PackError, Purpose};
-use crate::sandbox::archive::sparse::{self, BLOCK_BYTES, ExtentReader};
+use crate::sandbox::archive::{
+    modified::{MIN_HEADER_S, Modified},
+    sparse::{self, BLOCK_BYTES, ExtentReader},
+};
 use std::{
     collections::{HashMap, HashSet},
     fs::{File, Metadata},
@@ -12,6 +15,8 @@ use std::{
 use tar::{Builder, EntryType, Header};
 
 const BUFFER_BYTES: u64 = 128 << 10;
+/// An entry's header, and the extended one with its time.
+const HEADER_BYTES: u64 = 3 * BLOCK_BYTES;
 
 impl Listing {
     /// About the size of the archive, without reading a file.
@@ -19,7 +24,7 @@ impl Listing {
         let mut seen = HashSet::new();
         let all = self.entries.values().map(|entry| &entry.metadata);
         all.filter(|it| it.is_file() && seen.insert(FileState::of(it)))
-            .map(|file| sparse::data_bytes(file) + BLOCK_BYTES)
+            .map(|file| sparse::data_bytes(file) + HEADER_BYTES)
             .fold(0, u64::saturating_add)
     }
 
@@ -52,6 +57,8 @@ impl Listing {
         let state = FileState::of(&entry.metadata);
         if let Some(first_name) = first_names.get(&state) {
             header.set_entry_type(EntryType::Link);
+            // Python's tarfile gives the file the time of each of its names.
+            Modified::of_file(&entry.metadata).append_to(archive)?;
             return append_link(archive, &mut header, path, first_name);
         }
         let mut append_unchanged = |file: &File| {
@@ -62,10 +69,12 @@ impl Listing {
         match &entry.content {
             Content::Directory => {
                 header.set_entry_type(EntryType::Directory);
+                Modified::of_file(&entry.metadata).append_to(archive)?;
                 return archive.append_data(&mut header, path, io::empty());
             }
             Content::Link(target) => {
                 header.set_entry_type(EntryType::Symlink);
+                Modified::of_file(&entry.metadata).append_to(archive)?;
                 return append_link(archive, &mut header, path, target);
             }
             Content::CopiedFile(copy) => {
@@ -97,10 +106,8 @@ impl Listing {
             header.set_mode(metadata.mode() & 0o777);
             header.set_uid(0);
             header.set_gid(0);
-            // The time of a directory changes when the node removes an input from it.
-            let modified_s = if metadata.is_file() { metadata.mtime().max(1) } else { 1 };
-            header.set_mtime(modified_s.unsigned_abs());
         }
+        header.set_mtime(metadata.mtime().max(MIN_HEADER_S).unsigned_abs());
         header.set_size(0);
         header
     }
@@ -115,6 +122,8 @@ impl Listing {
     ) -> io::Result<()> {
         let bytes = metadata.len();
         let mut header = self.header(metadata);
+        // Without a type, Python's tarfile takes it for a directory if its long name is cut behind a slash.
+        header.set_entry_type(EntryType::Regular);
         header.set_size(bytes);
         let is_sparse = self.purpose != Purpose::Copy && sparse::data_bytes(metadata) < bytes;
         if is_sparse && entry.extents.get().is_none() {
@@ -130,6 +139,7 @@ impl Listing {
         };
         let data = map.as_slice().chain(ExtentReader::new(file, extents));
         let data = BufReader::with_capacity(bytes.min(BUFFER_BYTES) as usize, data);
+        Modified::of_file(metadata).append_to(archive)?;
         archive.append_data(&mut header, path, data)
     }
 }

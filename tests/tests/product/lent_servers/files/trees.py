@@ -20,8 +20,13 @@ def write_file(path: Path, choose: random.Random) -> None:
                 file.seek(choose.randrange(100_000, 150_000), os.SEEK_CUR)
                 file.write(b"x" * choose.randrange(1, 5000))
             file.truncate(file.tell() + choose.choice([0, 300_000]))
-    os.utime(path, (0, choose.randrange(1, 2**31)))
     path.chmod(choose.choice([0o644, 0o600, 0o755, 0o444, 0o666]))
+
+
+def set_time(path: Path, choose: random.Random) -> None:
+    # Python's tarfile has times as floats, which hold these fractions exactly.
+    time_ns = choose.randrange(1, 2**31) * 10**9 + choose.randrange(64) * 10**9 // 64
+    os.utime(path, ns=(0, time_ns), follow_symlinks=False)
 
 
 def make(top: Path, choose: random.Random) -> None:
@@ -44,6 +49,8 @@ def make(top: Path, choose: random.Random) -> None:
         else:
             write_file(path, choose)
             files.append(path)
+    for path in [*folders, *files, *links]:
+        set_time(path, choose)
     for folder in folders:
         folder.chmod(choose.choice([0o755, 0o700, 0o555, 0o500]))
 
@@ -51,11 +58,13 @@ def make(top: Path, choose: random.Random) -> None:
 def describe(path: Path, first_names: dict[int, Path]) -> None:
     found = path.lstat()
     facts: list[object] = [path, stat.filemode(found.st_mode)]
+    if not path.is_symlink() or "--no-link-times" not in sys.argv:
+        facts.append(found.st_mtime_ns)
     if path.is_symlink():
         facts.append(os.readlink(path))
     elif path.is_file():
         has_holes = found.st_blocks * 512 < found.st_size / 2
-        facts += [found.st_size, zlib.crc32(path.read_bytes()), found.st_mtime, has_holes]
+        facts += [found.st_size, zlib.crc32(path.read_bytes()), has_holes]
         facts.append(first_names.setdefault(found.st_ino, path))
     print(ascii(facts))
     if stat.S_ISDIR(found.st_mode):
@@ -66,6 +75,7 @@ def describe(path: Path, first_names: dict[int, Path]) -> None:
 if sys.argv[1] == "make":
     for seed in range(SEEDS):
         make(Path(sys.argv[2], str(seed)), random.Random(seed))
+    set_time(Path(sys.argv[2]), random.Random(SEEDS))
     Path(sys.argv[2]).chmod(0o555)
 else:
     os.chdir(sys.argv[2])

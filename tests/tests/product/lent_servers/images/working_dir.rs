@@ -24,5 +24,15 @@ fn results_and_checkpoints_come_from_the_working_directory_of_an_image() {
     }
     let done =
         ann.run("headroom run -o out --mount /etc:/app/out:ro --image app --no-entrypoint true");
-    assert!(done.err.contains("stays in the node's /etc, and is not saved as out"), "{done:?}");
+    assert!(
+        done.code != 0 && done.err.contains("in the node's /etc, and not be saved as out"),
+        "{done:?}"
+    );
+}
+
+#[test]
+fn a_result_gets_what_its_link_leads_to_in_the_tmp_of_an_image() {
+    let Some((cluster, _registries)) = with_one_node("") else { return };
+    let line = "headroom run --image http://allocator:5002/library/base -o r sh -c 'echo t > /tmp/t; ln -s /tmp/t r'";
+    assert_eq!(cluster.laptop.shell("ann").out(&format!("{line}; cat r")), "t");
 }

@@ -1,0 +1,105 @@
+//! Copies the results of a foreground command to this directory.
+
+use std::path::Path;
+use std::time::SystemTime;
+
+use headroom_proto::v1::{JobKind, JobRecord, ResultRequest};
+
+use super::{FetchArgs, copy_all, partial_paths};
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::job::overwriting::Overwriting;
+use crate::job::results::{self, Copied, INCOMPLETE, ResultPath, Source};
+use crate::retry::Retries;
+use crate::{exit, job_client, output, table};
+
+/// Those of a gang go into the folder of its name. Returns whether they are complete.
+pub(crate) async fn after_run(
+    job: &JobRecord,
+    exit_code: u8,
+    began: SystemTime,
+    client: &Client,
+) -> bool {
+    if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
+        let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
+        let fetched = copy_all(&args, client)
+            .await
+            .inspect_err(|why| output::note(format_args!("headroom: {why}")));
+        return fetched.is_ok_and(|fetched| fetched.explain() == fetched.missing.len());
+    }
+    let run = Run { client, job, exit_code, began };
+    let retries = Retries::default();
+    let mut is_whole = true;
+    for output in &job.outputs {
+        let copied = retries.call(|| run.copy(output)).await;
+        let note = match copied.map(|it| (partial_paths(Path::new(""), &it.copies), it.lack)) {
+            Ok((None, None)) => continue,
+            Ok((None, Some(lack))) => format!("{INCOMPLETE}: {lack}"),
+            Ok((Some(paths), _)) => {
+                format!("it is unchanged, because the task has failed; the task's is in {paths}")
+            }
+            Err(why) if results::is_absent(&why) && job.optional_outputs.contains(output) => {
+                continue;
+            }
+            Err(why) if why.is_temporary() => {
+                format!("{why}; `headroom job fetch {} .` can copy it later", job.number)
+            }
+            Err(why) => why.to_string(),
+        };
+        is_whole = false;
+        output::note(format_args!("headroom: {output}: {note}"));
+    }
+    is_whole
+}
+
+struct Run<'a> {
+    client: &'a Client,
+    job: &'a JobRecord,
+    exit_code: u8,
+    began: SystemTime,
+}
+
+impl Run<'_> {
+    /// The node has a result first. The store has it also when the node is gone.
+    async fn copy(&self, output: &str) -> Result<Copied, Failure> {
+        let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
+        match self.copy_from(Source::Node((&self.job.name, &self.job.framework_id)), &result).await
+        {
+            Err(failure) if failure.is_temporary() => {
+                self.copy_stored(output, &result).await?.ok_or(failure)
+            }
+            copied => copied,
+        }
+    }
+
+    /// `None`: the store does not have it.
+    async fn copy_stored(
+        &self,
+        output: &str,
+        result: &ResultPath,
+    ) -> Result<Option<Copied>, Failure> {
+        let selector = job_client::exactly(self.job.number, self.job.submitted_ms);
+        let task = job_client::get(self.client, selector.clone()).await?.task.unwrap_or_default();
+        let start_id = task.attempts.last().map(|last| last.start_id.clone()).unwrap_or_default();
+        let stored = task.results.iter().find_map(|results| {
+            results.attempt.as_ref().filter(|attempt| attempt.start_id == start_id)?;
+            let file = results.outputs.iter().find(|it| it.output == output)?.file.as_ref()?;
+            Some((file, &results.warning))
+        });
+        let Some((file, warning)) = stored else { return Ok(None) };
+        let request = ResultRequest {
+            job: Some(selector),
+            output: output.to_owned(),
+            start_id,
+            ..ResultRequest::default()
+        };
+        let copied = self.copy_from(Source::Store(&request, file), result).await?;
+        Ok(Some(Copied { lack: (!warning.is_empty()).then(|| table::clean(warning)), ..copied }))
+    }
+
+    async fn copy_from(&self, source: Source<'_>, result: &ResultPath) -> Result<Copied, Failure> {
+        let is_partial = |path: &Path| self.exit_code != exit::OK && path.exists();
+        let overwriting = Overwriting::KeepsEditsSince(self.began);
+        results::copy(self.client, source, result, Path::new(""), is_partial, overwriting).await
+    }
+}
