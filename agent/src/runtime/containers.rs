@@ -25,8 +25,8 @@ mod results;
 mod short_paths;
 pub(crate) mod signal;
 mod spec;
-pub(crate) mod time_file;
 mod temporary_dirs;
+pub(crate) mod time_file;
 mod unsaved_checkpoint;
 mod volume;
 

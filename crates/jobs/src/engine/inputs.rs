@@ -9,7 +9,7 @@ use crate::{
     error::JobError,
     job::{Dependency, Input, Job},
     limits::POLL_INTERVAL,
-    results::{Gap, Manifest, Readiness, ResultState},
+    results::{Gap, Manifest, Readiness, ResultState, TaskResult},
     spec::{JobSpec, Kind},
     task::Outcome,
 };
@@ -176,7 +176,11 @@ impl Engine {
         let manifest = manifest_for(source, dependency.input.as_ref());
         let readiness = match manifest.readiness() {
             Readiness::Complete if dependency.input.is_none() => {
-                absent_output(source, &manifest).map_or(Readiness::Complete, Readiness::Incomplete)
+                let is_partial =
+                    |it: &&&TaskResult| !it.warning.is_empty() && !dependency.any_result;
+                let partial = manifest.results.iter().find(is_partial).map(|it| Gap::Partial(it));
+                let gap = absent_output(source, &manifest).or(partial);
+                gap.map_or(Readiness::Complete, Readiness::Incomplete)
             }
             readiness => readiness,
         };

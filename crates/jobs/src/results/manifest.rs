@@ -26,13 +26,18 @@ pub enum Readiness<'a> {
 #[derive(Clone, Copy, Debug)]
 pub enum Gap<'a> {
     Output(&'a TaskResult, &'a OutputResult),
-    Forgotten { tasks: usize },
+    /// Its node could not pack everything, such as the target of a link.
+    Partial(&'a TaskResult),
+    Forgotten {
+        tasks: usize,
+    },
 }
 
 impl fmt::Display for Gap<'_> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Output(result, output) => to.write_str(&result.describe(output)),
+            Self::Partial(result) => write!(to, "{}: {}", result.task_id, result.warning),
             Self::Forgotten { tasks } => {
                 write!(to, "the results of {tasks} tasks have expired or were deleted")
             }

@@ -97,7 +97,7 @@ impl Run<'_> {
         let job = framework.job.get_or_insert_default();
         job.gang = kind.is_gang().then(|| JobGang {
             terms: Some(Gang::default()),
-            max_restarts: seed.below(2) as u32,
+            max_restarts: if kind == JobKind::Gang { seed.below(2) as u32 } else { 0 },
             ranks_per_index: if kind == JobKind::GangArray { 2 } else { 0 },
             ..JobGang::default()
         });
