@@ -294,8 +294,11 @@ impl Agent {
             kind: order.kind,
         };
         let started = info.batch.into_iter().take(1 + order.handle.number() as usize % 16);
-        let batch =
-            started.map(|one| BatchTaskStatus { task_id: one.task_id, ..Default::default() });
+        let batch = started.map(|one| BatchTaskStatus {
+            container_id: format!("{}-{}", order.handle, one.task_id),
+            task_id: one.task_id,
+            ..Default::default()
+        });
         self.stored.push(order.handle);
         if !self.tasks.contains_key(&order.handle) {
             self.launched.push(held.name.clone());

@@ -17,7 +17,8 @@ impl Run<'_> {
                 let steered = self.world.leader.change(|jobs, core| {
                     Ok(jobs.engine.steer_pool(core.now, number, Demand::Workers(WORKERS), |_, _| 1))
                 });
-                if steered.ok().flatten().is_some_and(|workers| !workers.failures.is_empty()) {
+                let exits = steered.ok().flatten().unwrap_or_default().failures;
+                if exits.iter().any(|worker| worker.attempt.is_failure()) {
                     return Err(Violation::RetryCharged { at });
                 }
             }
@@ -60,9 +61,10 @@ impl Run<'_> {
         };
         let engine = &self.world.leader.jobs.engine;
         let mut jobs = self.jobs.iter();
-        let (_, kind) = jobs
+        let (number, kind) = jobs
             .find(|(number, kind)| !engine.job(**number).is_some_and(|job| is_done(job, **kind)))?;
-        Some(format!("{kind:?}"))
+        let state = engine.job(*number).map(|job| (job.counts(), job.manifest().readiness()));
+        Some(format!("{kind:?}: {state:?}"))
     }
 }
 
