@@ -254,6 +254,9 @@ pub(crate) fn exited(job: &mut Job, cx: &Context<'_>, mut exit: Attempt, contain
             (positions, exit.handle.is_none().then_some(cx.now.time))
         }
     };
+    // A new leader may hear of the exit before it learns of the start.
+    let measured_ms = exit.time_use.as_ref().map(|time_use| time_use.sum_ms());
+    exit.started_ms = exit.started_ms.or(measured_ms.map(|ms| exit.finished_ms.saturating_sub(ms)));
     batch::note_run_time(job, &exit, container.run_ms);
     let attempts = match &container.batch[..] {
         // Its tasks wait for the node to return.
