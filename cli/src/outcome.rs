@@ -75,7 +75,8 @@ impl RunOutcome {
 pub(crate) fn of_attempt(attempt: &TaskAttempt, we_asked: bool) -> Option<RunOutcome> {
     let code = exit_code::of(&attempt.terminal_status()?, we_asked);
     let message = match (attempt.verdict(), attempt.exit_cause()) {
-        (Verdict::Succeeded, _) | (_, ExitCause::ExitCode) => None,
+        (Verdict::Succeeded, _) => None,
+        (_, ExitCause::ExitCode) if attempt.advice.is_empty() => None,
         (Verdict::Cancelled, _) if we_asked => None,
         (_, ExitCause::Signal) => {
             let signal = attempt.signal.and_then(|signal| Signal::try_from(signal).ok());

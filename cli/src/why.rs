@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use headroom_proto::v1::{
-    AgentState, GetJobRequest, JobState, TaskState, TaskStatus, WhyAnswer, WhyRequest,
+    AgentState, ExitCause, GetJobRequest, JobState, TaskState, TaskStatus, WhyAnswer, WhyRequest,
 };
 use serde::Serialize;
 
@@ -175,9 +175,19 @@ fn time_fields(target: &Target) -> Vec<(&'static str, String)> {
         Some(shown @ Shown::Attempt(attempt)) if attempt.finished_ms.is_none() => shown.amounts(),
         // It is about the wait for the next attempt.
         Some(Shown::Attempt(_)) if !target.state().is_final() => Vec::new(),
+        Some(shown) if has_ended_whatever_its_speed(target) => shown.amounts(),
         Some(shown) => [shown.amounts(), shown.diagnosis()].concat(),
         None => Vec::new(),
     }
+}
+
+fn has_ended_whatever_its_speed(target: &Target) -> bool {
+    use ExitCause::{MemoryGrowth, MemoryLimit, Starved, StoppedEarly, TimeLimit};
+    let culprit = target.job.result.as_ref().and_then(|result| result.attempt.as_ref());
+    let is_about_speed =
+        |cause| matches!(cause, TimeLimit | StoppedEarly | Starved | MemoryLimit | MemoryGrowth);
+    matches!(target.state(), JobState::Failed | JobState::Cancelled)
+        && culprit.is_some_and(|it| !is_about_speed(it.exit_cause()))
 }
 
 async fn position(subject: &str, client: &Client) -> Result<Option<Position>, Failure> {

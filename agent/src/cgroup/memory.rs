@@ -145,19 +145,15 @@ impl Group {
     }
 
     /// How often memory ran out at the limit of this group or of one below it; what the kernel kills
-    /// for lack of memory above it (the node's) is not counted here. v1 has no such counter, so there all kills count
+    /// for lack of memory above it (the node's) is not counted here. v1 has no such counter, so there it is 1
     /// if the group has come close to its limit.
     pub fn limit_ooms(&self) -> Result<u64, CgroupError> {
         let dir = self.need(Controller::Memory)?;
         if !dir.v2 {
             // A charge of a huge page fails this far below the limit.
             const MARGIN_BYTES: u64 = 4 << 20;
-            let kills = self.oom_kills()?;
-            if kills == 0 {
-                return Ok(0);
-            }
             let limit = control_file::read_u64(&limit_file(dir))?;
-            return Ok(if self.memory_peak_bytes()? + MARGIN_BYTES >= limit { kills } else { 0 });
+            return Ok(u64::from(self.memory_peak_bytes()? + MARGIN_BYTES >= limit));
         }
         control_file::read_keyed(&dir.path.join("memory.events"), "oom")
     }

@@ -424,7 +424,7 @@ impl Transfer {
             ResultPath::of(&recorded.output, &self.columns, &task.cells).map_err(Failure::Usage)?;
         let request = self.request(task, attempt, &recorded.output);
         let copy = async |from| {
-            results::copy(&self.client, from, &result, to, |_| is_partial, self.overwriting).await
+            results::copy(&self.client, from, &result, to, is_partial, self.overwriting).await
         };
         let gone = |message: &str| Failure::Call {
             action: "the store does not have it",

@@ -35,7 +35,7 @@ pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
     let is_inside = path.components().all(|step| matches!(step, Component::Normal(_)));
     match path.to_str().filter(|path| is_inside && !path.is_empty()) {
         Some(path) => Ok(path.to_owned()),
-        None => Err("name a file or folder relative to the task's working directory, without `..`"
+        None => Err("name a file or folder inside the task's working directory, by a relative path without `..`"
             .to_owned()),
     }
 }
@@ -144,14 +144,14 @@ pub(super) async fn read_stored<T: Send + 'static>(
     read?.map_err(|source| Failure::Io { action: "cannot write it", source })
 }
 
-/// Copies a result to its path in the sandbox below `root`, with the ending `.partial` where `is_partial`
-/// says so. Nothing changes there before all has arrived, and a folder there is merged.
+/// Copies a result to its path in the sandbox below `root`, with the ending `.partial` if `is_partial`.
+/// Nothing changes there before all has arrived, and a folder there is merged.
 pub(super) async fn copy(
     client: &Client,
     from: Source<'_>,
     result: &ResultPath,
     root: &Path,
-    is_partial: impl Fn(&Path) -> bool,
+    is_partial: bool,
     overwriting: Overwriting,
 ) -> Result<Copied, Failure> {
     let unwritable = |source| Failure::Io { action: "cannot write it", source };
@@ -160,7 +160,7 @@ pub(super) async fn copy(
     };
     let source = result.glob.as_ref().map_or(Path::new(&result.text), |(base, _)| base);
     // A folder may be on another file system than its parent.
-    let near = target(source, result.glob.is_none() && is_partial(source));
+    let near = target(source, result.glob.is_none() && is_partial);
     let beside = Path::new(".").join(if result.glob.is_some() || near.is_dir() {
         &near
     } else {
@@ -198,7 +198,6 @@ pub(super) async fn copy(
     let mut copies = Vec::new();
     let mut near_time = None;
     for path in result.find(staging.path()) {
-        let is_partial = is_partial(&path);
         let to = target(&path, is_partial);
         // The node has chosen this path, and an earlier result may have put a link on it.
         if let Some(link) = to.ancestors().take_while(|it| *it != near).find(|it| it.is_symlink()) {

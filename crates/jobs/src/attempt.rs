@@ -1,12 +1,7 @@
 //! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits. They are only
 //! history: forgetting one loses no result and no checkpoint.
 
-use crate::{
-    sparse::is_default,
-    spec::TaskSpec,
-    stored::Stored,
-    verdict::{self, Findings, Verdict},
-};
+use crate::{sparse::is_default, stored::Stored, verdict::Verdict};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
@@ -237,13 +232,6 @@ impl Attempt {
 
     pub(crate) fn set_message(&mut self, message: &str) {
         message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut self.message);
-    }
-
-    /// Gives a verdict to a record that has none, by the state that it was stored with.
-    pub(crate) fn complete_verdict(&mut self, spec: &TaskSpec) {
-        if self.verdict == Verdict::Succeeded && self.state != TaskState::Finished {
-            self.verdict = verdict::judge(self, spec, Findings::default());
-        }
     }
 
     #[must_use]

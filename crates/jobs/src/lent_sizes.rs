@@ -7,13 +7,13 @@ use crate::{
     attempt::Attempt,
     context::Context,
     job::Job,
+    judge::MemoryBound,
     sizing::{
         Pace, Seen,
         growth::{Growth, MAX_MEMORY_MOVES, Stopped},
         siblings::{LEAST_LENT_CPUS, Success},
     },
     spec::TaskSpec,
-    verdict::MemoryBound,
 };
 use headroom_allocator_core::{
     MEMORY_WINDOW,

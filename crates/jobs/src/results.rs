@@ -7,6 +7,7 @@ pub use manifest::{Gap, Manifest, Readiness};
 
 use crate::{
     attempt::Attempt,
+    judge,
     sparse::is_default,
     spec::TaskSpec,
     stored::{Archive, Reupload},
@@ -152,7 +153,7 @@ impl TaskResult {
             exit_code: self.is_success().then_some(0),
             ..Attempt::new(self.task_id.clone(), self.framework, self.state, self.finished_ms)
         };
-        attempt.complete_verdict(&TaskSpec::default());
+        judge::complete(&mut attempt, &TaskSpec::default());
         attempt
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use headroom_client::ClientError;
 
-use crate::joined::{LABEL, LabelStep};
+use crate::label_step::{LABEL, LabelStep};
 use crate::team::TeamError;
 use crate::versions::{HADOOP, JAVA};
 

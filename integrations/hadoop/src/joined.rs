@@ -13,12 +13,11 @@ use headroom_client::Client;
 use headroom_proto::v1::{AgentState, Offer, ReadLogRequest, TaskStatus};
 
 use self::failures::{Failures, MAX_FAILED_STARTS};
-pub(crate) use self::label::LABEL;
-pub use self::label::LabelStep;
 use crate::capacity::OVERHEAD_MIB;
 use crate::daemon::{Daemon, NodePorts};
 use crate::error::YarnError;
 use crate::form::{Form, Launch};
+use crate::label_step::LABEL;
 use crate::manager::Manager;
 use crate::notice::Notice;
 use crate::running::{JoinedTeam, Running};

@@ -13,6 +13,7 @@ mod form;
 mod hadoop;
 mod java;
 mod joined;
+mod label_step;
 mod manager;
 mod notice;
 mod one_machine;
@@ -34,7 +35,7 @@ mod view;
 
 pub use directory::Directory;
 pub use error::YarnError;
-pub use joined::LabelStep;
+pub use label_step::LabelStep;
 pub use notice::Notice;
 pub use running::{JoinedTeam, Running};
 pub use settings::{Join, Machine, NodeFiles, Settings, Store};

@@ -1,7 +1,9 @@
 //! A leader and its agents, in steps of simulated time. A message takes one step.
 
 use crate::{Planted, Violation, agent::Agent, leader::Leader};
-use headroom_allocator_core::{command::Command, ids::AgentId, resources::Amounts};
+use headroom_allocator_core::{
+    command::Command, ids::AgentId, machine::Refusal, resources::Amounts,
+};
 use headroom_jobs::engine::{UploadOrder, Uploaded};
 use headroom_sim::seed::Seed;
 use std::time::{Duration, Instant};
@@ -77,6 +79,7 @@ impl World {
                     }
                     // It tries the next one.
                     Err(_) if self.leader.is_dead() => agent.away_until = Some(self.now),
+                    Err(Refusal::RegistryReadOnly) => agent.away_until = Some(self.now + REPORT),
                     Err(refusal) => return Err(Violation::refused(refusal)),
                 }
             }

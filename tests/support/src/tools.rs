@@ -99,6 +99,10 @@ tools! {
         optional_programs: &["ss"],
         ..tool(WithTests, &["iproute2"], &["ip", "tc"])
     };
+    Packaging = Definition {
+        condition: Some(FileExists("/usr/lib/python3/dist-packages/packaging")),
+        ..tool(WithTests, &["python3-packaging"], &[])
+    };
     Procps = tool(WithTests, &["procps"], &["free", "kill", "pgrep", "pkill", "ps"]);
     Python = tool(WithTests, &["python3"], &["/usr/bin/python3"]);
     TimeZones = Definition {

@@ -46,7 +46,7 @@ const OF_USERS: [&str; 5] = [
 ];
 const NOBODY: u32 = 65_534;
 /// How many blocks are not run. Whoever adds one gives its reason there and counts it here.
-const NOT_RUN: usize = 45;
+const NOT_RUN: usize = 46;
 
 #[derive(Debug)]
 struct Block {
@@ -129,8 +129,9 @@ fn script(document: &str, blocks: &[Block]) -> String {
 }
 
 fn as_user(lines: &str) -> String {
+    // As on a terminal, the lines that follow a command are not its input.
     let shell = format!(
-        "HOME=/ setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups bash -eo pipefail <<'END'"
+        "HOME=/ setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups bash -eo pipefail -c 'eval \"$(cat)\"' <<'END'"
     );
     let line = |line: &str| {
         if line.starts_with("sudo ") {

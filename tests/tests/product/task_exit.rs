@@ -18,7 +18,7 @@ fn exit_code_output_and_signals_pass_through() {
     assert_eq!(done.code, 127);
     assert!(done.err.contains("/no/such/program"), "{done:?}");
     let done = cluster.run(&["--max-time", "500ms", "--", "sleep", "1000"]);
-    assert!(done.code == 124 && done.err.contains("longer than its --max-time"), "{done:?}");
+    assert!(done.code == 124 && done.err.contains("exceeded its time limit"), "{done:?}");
     cluster.wait_until_empty();
 }
 

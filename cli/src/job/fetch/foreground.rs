@@ -36,12 +36,12 @@ pub(crate) async fn after_run(
             Ok((None, None)) => continue,
             Ok((None, Some(lack))) => format!("{INCOMPLETE}: {lack}"),
             Ok((Some(paths), _)) => {
-                format!("it is unchanged, because the task has failed; the task's is in {paths}")
+                format!("the task has not succeeded; what it has left is in {paths}")
             }
             Err(why) if results::is_absent(&why) && job.optional_outputs.contains(output) => {
                 continue;
             }
-            Err(why) if why.is_temporary() => {
+            Err(why) if why.is_temporary() || matches!(why, Failure::Io { .. }) => {
                 format!("{why}; `headroom job fetch {} .` can copy it later", job.number)
             }
             Err(why) => why.to_string(),
@@ -98,7 +98,7 @@ impl Run<'_> {
     }
 
     async fn copy_from(&self, source: Source<'_>, result: &ResultPath) -> Result<Copied, Failure> {
-        let is_partial = |path: &Path| self.exit_code != exit::OK && path.exists();
+        let is_partial = self.exit_code != exit::OK;
         let overwriting = Overwriting::KeepsEditsSince(self.began);
         results::copy(self.client, source, result, Path::new(""), is_partial, overwriting).await
     }

@@ -6,11 +6,12 @@ use crate::{
     context::Context,
     diagnosis::{Cause, Times},
     job::Job,
+    judge::{self, Findings},
     lent_sizes,
     sizing::growth::Growth,
     spec::TaskSpec,
     task::Outcome,
-    verdict::{self, Failure, Findings, Interruption, Verdict},
+    verdict::{Failure, Interruption, Verdict},
 };
 use headroom_allocator_core::{tasks::Reason, time_use::TimeUse};
 
@@ -57,7 +58,7 @@ pub(super) fn judge(job: &Job, position: Option<usize>, attempt: &mut Attempt, f
     let spec = position.map_or(&unspecified, |position| job.spec().task(position));
     let missing = position.map_or(OutputSet::NONE, |at| missing_outputs(job, at, attempt));
     let findings = Findings { lacks_output: missing != OutputSet::NONE, ..findings };
-    let verdict = verdict::judge(attempt, spec, findings);
+    let verdict = judge::judge(attempt, spec, findings);
     match verdict {
         Verdict::Failed(Failure::MissingOutput) => {
             let outputs = position.into_iter().flat_map(|at| job.required_outputs(at)).enumerate();

@@ -6,10 +6,11 @@ use crate::{
     attempt::{Attempt, Container},
     context::{Context, Event},
     job::{Job, Kill, Launch},
+    judge::Findings,
     kinds::{batch, service::volumes},
     sizing::growth::Growth,
     task::{Outcome, Phase, Task},
-    verdict::{Findings, Verdict},
+    verdict::Verdict,
 };
 use headroom_allocator_core::{
     ids::{FrameworkId, TaskHandle},

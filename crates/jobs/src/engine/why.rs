@@ -174,6 +174,15 @@ impl Engine {
             hints.push(job.header().problem.clone());
         } else if let Some(attempt) = culprit(job, selected).filter(|_| job.is_finished()) {
             hints.extend(attempt.detail().into_iter().chain(attempt.advice()).map(str::to_owned));
+            let has_failed = job.result().is_some_and(|result| result.outcome == Outcome::Failed);
+            let is_interrupted = attempt.verdict.disturbance().is_some();
+            if has_failed && is_interrupted && attempt.gave_up_after.is_none() && job.has_spec() {
+                hints.push(format!(
+                    "{} may start only once; `headroom job retry {} --failed` starts it again",
+                    attempt.task_id,
+                    job.number()
+                ));
+            }
         }
         if let Some(failed) = self.failed_dependency(job)
             && failed.summary().owner == job.summary().owner

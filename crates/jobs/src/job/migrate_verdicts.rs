@@ -3,13 +3,14 @@
 use super::{Job, Status};
 use crate::{
     attempt::Attempt,
+    judge,
     spec::{JobSpec, TaskSpec},
 };
 
 fn migrate(spec: &JobSpec, attempt: &mut Attempt) {
     match spec.position(&attempt.task_id) {
-        Some(position) => attempt.complete_verdict(spec.task(position)),
-        None => attempt.complete_verdict(&TaskSpec::default()),
+        Some(position) => judge::complete(attempt, spec.task(position)),
+        None => judge::complete(attempt, &TaskSpec::default()),
     }
 }
 

@@ -4,10 +4,10 @@
 //! preempted attempts too. The CapacityScheduler gives a non-exclusive label's nodes to all containers but masters.
 
 use crate::error::YarnError;
+use crate::label_step::{LABEL, LabelStep};
 use crate::manager::{Manager, NodeLabel};
 use crate::site::Site;
 
-pub(crate) const LABEL: &str = "lent";
 /// With these, a NodeManager has the label from its registration on.
 pub(super) const NODE_MANAGER_PROPERTIES: [(&str, &str); 2] = [
     ("yarn.nodemanager.node-labels.provider", "config"),
@@ -22,19 +22,6 @@ const MANAGER_PROPERTIES: [(&str, &str, &str); 4] = [
     ("yarn.node-labels.configuration-type", "distributed", "centralized"),
     ("yarn.resourcemanager.node-labels.am.allow-non-exclusive-allocation", "false", "false"),
 ];
-
-/// What the team's administrator has to do.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LabelStep {
-    #[error("set {property} to {value} in the ResourceManager's yarn-site.xml, and restart it")]
-    SetProperty { property: &'static str, value: &'static str },
-    #[error(
-        "run `yarn rmadmin -removeFromClusterNodeLabels {LABEL}`, because that label is exclusive"
-    )]
-    RemoveExclusiveLabel,
-    #[error("run `yarn rmadmin -addToClusterNodeLabels '{LABEL}(exclusive=false)'`")]
-    AddLabel,
-}
 
 /// Asks the ResourceManager itself, because the team's folder may have only the settings of clients.
 pub(super) async fn check(manager: &Manager) -> Result<(), YarnError> {

@@ -21,7 +21,7 @@ fn submission_and_wait_say_that_a_job_cannot_start() {
 }
 
 #[test]
-fn memory_kills_are_named_also_if_the_task_succeeds() {
+fn a_memory_kill_fails_a_task_also_if_that_exits_with_0() {
     let Some(cluster) = Cluster::quick() else { return };
     let big = "dd if=/dev/zero of=/dev/null bs=200M count=1";
     submit(
@@ -31,16 +31,10 @@ fn memory_kills_are_named_also_if_the_task_succeeds() {
         &format!("(test $HEADROOM_INDEX = 1 || {big}) | wc -l > r"),
     );
     let done = cluster.headroom(&["wait", "pipe"]);
-    assert!(
-        done.code == 0 && done.err.contains("1 successful task for lack of memory"),
-        "{done:?}"
-    );
+    assert!(done.code == 137 && done.err.contains("pipe-2 (ran out of memory"), "{done:?}");
     assert_eq!(inspect(&cluster, "pipe")["tasks"][0]["task_id"], "pipe-2");
     let done = super::in_workspace(&cluster, &["job", "fetch", "pipe"]);
-    assert!(
-        done.code == 0 && done.err.contains("pipe-2: its results may be incomplete"),
-        "{done:?}"
-    );
+    assert!(done.code == 1 && done.err.contains("pipe/2/r.partial"), "{done:?}");
 
     submit(&cluster, "big", "--array 1-2", &format!("exec {big}"));
     assert_eq!(exit_code(&cluster, "big"), 137);

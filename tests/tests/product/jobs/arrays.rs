@@ -55,7 +55,7 @@ fn result_files_come_back_and_missing_ones_are_named() {
     let script =
         "case $HEADROOM_INDEX in 1) echo one > result;; 3) ln -s /etc/passwd result;; esac";
     submit(&cluster, "three", "--array 1-3 --output result", script);
-    assert_eq!(exit_code(&cluster, "three"), 0);
+    assert_eq!(exit_code(&cluster, "three"), 125);
     let fetched = in_workspace(&cluster, &["job", "fetch", "three"]);
     assert!(fetched.code == 1 && fetched.err.contains("three-2"), "{fetched:?}");
     assert_eq!(read("three/1/result").as_deref(), Some("one\n"));

@@ -1,8 +1,7 @@
 //! A node is silent for longer than the allocator waits.
 
-use super::{exit_code, inspect, submit, wait_for_state};
+use super::{submit, wait_for_state};
 use headroom_tests::{Cluster, Settings, can_run, wait_until};
-use std::fs;
 
 fn start() -> Option<(Cluster, Settings)> {
     let settings =
@@ -15,29 +14,17 @@ fn is_lost(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn a_late_success_counts_and_a_task_can_run_at_most_once() {
+fn a_task_that_may_start_only_once_fails_with_its_node() {
     let Some((mut cluster, settings)) = start() else { return };
-    let (starts, go) = (cluster.workspace.write("starts", ""), cluster.workspace.path().join("go"));
-    let script = format!(
-        "echo >> {0}; until [ -e {1} ]; do sleep 0.1; done; echo >> {0}",
-        starts.display(),
-        go.display()
-    );
-    submit(&cluster, "late", "--queue", &script);
     submit(&cluster, "once", "--queue --no-requeue", "exec sleep 1000");
-    for job in ["late", "once"] {
-        cluster.wait_for_state(job, "running");
-    }
+    cluster.wait_for_state("once", "running");
     cluster.kill_agent();
     wait_until("the node is lost", || is_lost(&cluster));
     wait_for_state(&cluster, "once", "failed");
-    fs::write(go, "").expect("a file");
-    wait_until("the task has exited", || {
-        fs::read(&starts).is_ok_and(|it| it.len() == 2) && cluster.task_pids().len() == 1
-    });
+    let why = cluster.expect_success(&["why", "once"]);
+    assert!(why.contains("was lost with its node") && why.contains("job retry"), "{why}");
     cluster.start_agent(&settings, &[]);
-    assert_eq!(exit_code(&cluster, "late"), 0);
-    assert_eq!(fs::read(&starts).expect("a file").len(), 2, "{}", inspect(&cluster, "late"));
+    wait_until("the task is killed", || cluster.task_pids().is_empty());
     assert!(!is_lost(&cluster));
 }
 

@@ -51,7 +51,8 @@ fn a_later_job_waits_until_a_cancelled_one_is_retried() {
     assert!(again.code != 0 && again.err.contains("headroom kill 1"), "{again:?}");
     cluster.expect_success(&["kill", "first"]);
     assert_eq!(exit_code(&cluster, "cleanup"), 0);
-    assert_eq!(cluster.headroom(&["wait", "--timeout", "2s", "second"]).code, 124);
+    let stuck = cluster.headroom(&["wait", "second"]);
+    assert!(stuck.code == 125 && stuck.err.contains("cancelled"), "{stuck:?}");
     assert!(cluster.expect_success(&["job", "list"]).contains("after first"));
     let _ = cluster.workspace.write("go", "");
     cluster.expect_success(&["job", "retry", "first", "--failed"]);

@@ -95,7 +95,8 @@ fn a_foreground_run_fetches_what_a_glob_matches() {
     let Some(cluster) = Cluster::quick() else { return };
     let script =
         "mkdir -p out/deep; touch out/deep/a.png out/b.png out/c.txt; ln -s /etc out/link.png";
-    submit(&cluster, "plots", "-o out/**/*.png", script);
+    let done = try_submit(&cluster, "plots", "-o out/**/*.png", script);
+    assert!(done.code == 125 && done.err.contains("not included: out/link.png"), "{done:?}");
     let exists = |name| cluster.workspace.path().join("out").join(name).exists();
     assert_eq!(
         ["deep/a.png", "b.png", "c.txt", "link.png"].map(exists),
@@ -103,6 +104,9 @@ fn a_foreground_run_fetches_what_a_glob_matches() {
     );
     let done = try_submit(&cluster, "none", "-o *.csv", "true");
     assert!(done.code == 125 && done.err.contains("no file matches"), "{done:?}");
+    // The task's standard output and error are files of its sandbox too.
+    let done = try_submit(&cluster, "all", "-o *", "true");
+    assert!(done.code == 125 && done.err.contains("it wrote no *"), "{done:?}");
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn every_job_finishes_after_a_long_drill() {
 }
 
 fn run(settings: Settings) {
-    needs!(Cloudpickle, Python);
+    needs!(Cloudpickle, Packaging, Python);
     let scratch = tempfile::tempdir().expect("a directory");
     fs::set_permissions(&scratch, Permissions::from_mode(0o777)).expect("permissions");
     let Some(cluster) = start_cluster(settings, scratch.path()) else { return };

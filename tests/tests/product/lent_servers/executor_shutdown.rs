@@ -18,7 +18,7 @@ with Executor(1, name='pool') as executor:
 
 /// The executor has made its call, and shuts down when the file `go` exists.
 fn start(allocator_count: usize) -> Option<(FaultyCluster, Started)> {
-    needs!(Cloudpickle, Python);
+    needs!(Cloudpickle, Packaging, Python);
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
     let settings = "session_timeout = '4s'";
     let cluster =

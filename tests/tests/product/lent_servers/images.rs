@@ -149,7 +149,7 @@ fn a_pull_is_lent_work_without_privileges_and_survives_its_task_and_its_agent() 
         assert!(puller.contains(words), "{words}: {puller}");
     }
     cluster.operator().out("headroom lending off");
-    ann.until("headroom inspect slow | grep 'taken back'");
+    ann.until("headroom inspect slow | grep 'was preempted'");
     cluster.operator().out("headroom lending on");
     ann.until("headroom why slow | grep 'node1 pulls the image'");
     assert_eq!(downloads(&cluster), "1 1");

@@ -76,7 +76,7 @@ fn a_write_that_fails_on_a_full_disk_uses_no_retry_and_gives_no_short_result() {
         ann.out(&format!("headroom run --queue -n {job} -o rows sh -c '{script}' marker"));
         ann.until(&format!("headroom logs {job} | grep ready"));
     }
-    root.out("cat /dev/zero > state/backup || true; pkill -USR1 -f --ns $$ --nslist net '^sh -c trap.* marker$'");
+    root.out("cat /dev/zero > state/backup || true; sleep 5; pkill -USR1 -f --ns $$ --nslist net '^sh -c trap.* marker$'");
     root.until("[ $(ls state/meta/containers/*/exit.json | wc -l) = 2 ] || find state -name rows -size 0 | wc -l | grep 2");
     root.out("rm state/backup");
     for job in ["strict", "careless"] {

@@ -14,15 +14,16 @@ fn source(name: &str, script: &str) -> String {
 }
 
 fn absent_and_deleted_results_are_named(ann: Shell<'_>) {
-    ann.out(&source("gaps", "[ $i = 2 ] || echo $i > r"));
-    let warned =
-        ann.out(&format!("headroom run {SMALL} -n warned --input-from gaps --wait true 2>&1"));
-    assert!(warned.contains("gaps-2 has not written r"), "{warned}");
+    ann.out(&source("gaps", "[ $i = 2 ] || echo $i > r").replace("-o r", "--optional-output r"));
+    ann.out(&format!("headroom run {SMALL} -n later --input-from gaps --wait true"));
     ann.out("headroom job fetch gaps-1 one --delete; headroom inspect gaps | grep 'r of gaps-1 was deleted'");
     ann.fails("headroom run --input-from gaps true", "r of gaps-1 was deleted");
     ann.fails("headroom job fetch gaps-1 again", "was deleted");
     ann.out("headroom job delete gaps");
-    ann.fails("headroom job retry warned", "which was deleted");
+    ann.fails("headroom job retry later", "which was deleted");
+
+    ann.out(&source("linked", "mkdir r; ln -s /no/such/file r/link"));
+    ann.fails("headroom run --wait --input-from linked true", "not included: r/link");
 }
 
 fn a_retry_takes_the_repaired_source(ann: Shell<'_>) {

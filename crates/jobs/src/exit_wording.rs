@@ -1,7 +1,10 @@
 //! The words for each verdict. The command line, events, `why` and the Python client all show these.
 
-use super::{Cancellation, Failure, Interruption, Verdict};
-use crate::{attempt::Attempt, checkpoint};
+use crate::{
+    attempt::Attempt,
+    checkpoint,
+    verdict::{Cancellation, Failure, Interruption, Verdict},
+};
 
 impl Attempt {
     /// What became of it, to follow its task's name. It leaves out the message, which only the job's owner may see.
@@ -117,7 +120,9 @@ const fn describe_interruption(interruption: Interruption) -> &'static str {
         Interruption::Paused => "was interrupted by a pause while its node had no allocator",
         Interruption::DiskFull => "was interrupted by a full disk",
         Interruption::NodeOutOfMemory => "was killed because its node ran out of memory",
-        Interruption::Starved => "reached its time limit while other work had the CPUs or the disk",
+        Interruption::Starved => {
+            "reached its time limit while it was frozen, or other work had the CPUs"
+        }
         Interruption::NodeNotReady | Interruption::NodeUnsuitable => "could not start",
         Interruption::Checkpoint => "exited to save a checkpoint",
         Interruption::Requeued => "was requeued",
