@@ -73,7 +73,7 @@ impl RunOutcome {
 
 /// Renders the verdict on an attempt. `we_asked`: this command has killed it. `None`: the attempt is still active.
 pub(crate) fn of_attempt(attempt: &TaskAttempt, we_asked: bool) -> Option<RunOutcome> {
-    let code = exit_code::of(&attempt.terminal_status()?, we_asked);
+    let code = exit_code::of(&attempt.terminal_status()?);
     let message = match (attempt.verdict(), attempt.exit_cause()) {
         (Verdict::Succeeded, _) => None,
         (_, ExitCause::ExitCode) if attempt.advice.is_empty() => None,
@@ -90,7 +90,7 @@ pub(crate) fn of_attempt(attempt: &TaskAttempt, we_asked: bool) -> Option<RunOut
 
 /// For a task of a framework that is no job, which has no verdict.
 pub(crate) fn of_status(status: &TaskStatus) -> RunOutcome {
-    let code = exit_code::of(status, false);
+    let code = exit_code::of(status);
     if status.state() == TaskState::Finished
         || status.reason() == Reason::CommandFailed && status.exit_code > Some(0)
     {
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(of_attempt(&failed, false), Some(RunOutcome::quiet(3)));
         let killed = attempt(TaskState::Killed, Reason::KilledByOperator, Some(0), None);
         let killed = judged(Verdict::Cancelled, ExitCause::KilledByUser, killed);
-        assert_eq!(of_attempt(&killed, true), Some(RunOutcome::quiet(0)));
+        assert_eq!(of_attempt(&killed, true), Some(RunOutcome::quiet(143)));
         assert_eq!(of_attempt(&killed, false), Some(RunOutcome::said(143, "did so".into())));
     }
 

@@ -104,12 +104,23 @@ impl Retries {
 }
 
 /// Begins with the first question that nobody answers.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RetryWindow {
     away_since: Option<Instant>,
+    length: Duration,
+}
+
+impl Default for RetryWindow {
+    fn default() -> Self {
+        Self { away_since: None, length: LONGEST }
+    }
 }
 
 impl RetryWindow {
+    /// For a command that waits for a job, which goes on without the allocator.
+    pub(crate) const OF_JOB: Self =
+        Self { away_since: None, length: Duration::from_secs(24 * 3_600) };
+
     /// Whether to ask again. Says so the first time.
     pub(crate) fn should_retry(&mut self, output: Output) -> bool {
         self.is_open(output.color_errors)
@@ -121,6 +132,6 @@ impl RetryWindow {
             output::note(paint(text, Tone::Faint, has_color));
             Instant::now()
         });
-        since.elapsed() < LONGEST
+        since.elapsed() < self.length
     }
 }

@@ -109,7 +109,7 @@ async fn for_job(
     client: &Client,
     output: Output,
 ) -> Result<RunOutcome, Failure> {
-    let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::default());
+    let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::OF_JOB);
     let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
     // Standard output has only results.
     let events = EventWriter::new(Output { json: false, ..output }, false, target.name());
@@ -149,7 +149,7 @@ async fn for_job(
                     }
                 };
                 let Some(update) = update else { return Ok(()) };
-                (target, retry_window) = (update.into(), RetryWindow::default());
+                (target, retry_window) = (update.into(), RetryWindow::OF_JOB);
                 if !target.failed_dependency.is_empty() {
                     return Ok(());
                 }

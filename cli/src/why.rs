@@ -153,6 +153,12 @@ async fn of_job_or_other(subject: &str, client: &Client) -> Result<WhyAnswer, Fa
         answer = ask(subject, client).await.unwrap_or_default();
         summary.extend(["\n", &answer.summary].into_iter().filter(|_| answer.waiting));
     }
+    if state == JobState::Failed {
+        let job_or_task =
+            if target.is_task { subject.to_owned() } else { format!("#{}", job.number) };
+        answer.hints = ask(&job_or_task, client).await.unwrap_or_default().hints;
+        answer.hints.retain(|hint| !summary.contains(hint));
+    }
     Ok(WhyAnswer {
         summary,
         waiting: matches!(state, JobState::Failing | JobState::Scheduled),

@@ -1,5 +1,10 @@
 //! Starts the containers of tasks, and stores tasks for their executors.
 
+#![expect(
+    clippy::result_large_err,
+    reason = "a refused start is rare, and its update is sent as it is"
+)]
+
 use super::{
     TaskManager, actions::LEAST_MEMORY_BYTES, batch::at_once, job_environment, state_files,
 };

@@ -1,5 +1,10 @@
 //! Carries out what the node's owner has decided about lent tasks, and counts them for the node's lending report.
 
+#![expect(
+    clippy::result_large_err,
+    reason = "a refused start is rare, and its update is sent as it is"
+)]
+
 use super::{TaskManager, warning};
 use crate::{
     cgroup::Class,

@@ -219,7 +219,7 @@ fn result_out(
 ) -> v1::JobResult {
     let attempt = attempt.map(|attempt| Box::new(attempt_out(job, attempt, with_message)));
     let status = attempt.as_ref().and_then(|attempt| attempt.terminal_status());
-    let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status, false))) {
+    let (exit_code, attempt) = match (outcome, status.map(|status| exit_code::of(&status))) {
         (Outcome::Succeeded, _) => (0, attempt),
         // A success before a retry or a restart says nothing about a task that was cancelled later.
         (Outcome::Cancelled, None | Some(0)) if has_started => {

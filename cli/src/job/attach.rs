@@ -3,6 +3,7 @@
 
 mod attempts;
 mod follow;
+mod repeated_output;
 mod signal_forwarding;
 
 use std::future::pending;
@@ -44,6 +45,8 @@ pub(crate) struct Options<'a> {
     pub(crate) detach: bool,
     /// Set for a gang.
     pub(crate) max_restarts: Option<u32>,
+    /// An attempt goes on from the checkpoint of the one before it.
+    pub(crate) resumes: bool,
     /// How long the tasks may wait for resources.
     pub(crate) timeout: Option<Duration>,
     /// How long this command waits for an allocator that is away.
@@ -82,7 +85,7 @@ impl<'a> Attachment<'a> {
         options: Options<'a>,
         signals: Signals,
     ) -> Self {
-        let attempts = Attempts::new(client, events, options.max_restarts, !options.detach);
+        let attempts = Attempts::new(client, events, &options);
         signal_forwarding::pass_on(client, &attempts.running.subscribe(), events);
         let (job, stops, explain_at, place_by, away_since, unwritable) = Default::default();
         Self {

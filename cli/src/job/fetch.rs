@@ -184,7 +184,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         overwriting: if args.delete && is_merged {
             Overwriting::KeepsEarlier
         } else {
-            Overwriting::Replaces
+            Overwriting::KeepsNewer
         },
     };
     let dir = |task: &TaskRecord| match (&target.task, task.index) {
@@ -439,9 +439,11 @@ impl Transfer {
             _ => None,
         };
         match (from_store, sandbox_ids(task, attempt)) {
-            (Some(Err(failure)), Some(ids)) => copy(Source::Node(ids)).await.map_err(|_| failure),
+            (Some(Err(failure)), Some(ids)) => {
+                copy(Source::Node(ids, Some(&request))).await.map_err(|_| failure)
+            }
             (Some(copied), _) => copied,
-            (None, Some(ids)) => copy(Source::Node(ids)).await,
+            (None, Some(ids)) => copy(Source::Node(ids, Some(&request))).await,
             (None, None) => {
                 Err(gone("its node has not uploaded it, and serves only the task's last attempt"))
             }

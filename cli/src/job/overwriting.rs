@@ -12,7 +12,8 @@ use crate::output;
 
 #[derive(Clone, Copy)]
 pub(super) enum Overwriting {
-    Replaces,
+    /// It moves to a hidden folder if it is newer than the result, because somebody has edited it.
+    KeepsNewer,
     /// It moves to a hidden folder, because it may be the only copy of another result.
     KeepsEarlier,
     /// It stays if it has changed since this time, while the task has only returned the copy that it was sent.
@@ -28,7 +29,11 @@ impl Overwriting {
     /// Call it before `arrived` is merged into `to`, which is below `root`.
     pub(super) fn prepare(self, arrived: &Path, to: &Path, root: &Path) -> io::Result<()> {
         match self {
-            Self::Replaces => Ok(()),
+            Self::KeepsNewer => {
+                let mut newer = collisions(arrived, to)?;
+                newer.retain(|it| it.is_local_newer().unwrap_or(true));
+                keep_earlier(&newer, root)
+            }
             Self::KeepsEarlier => keep_earlier(&collisions(arrived, to)?, root),
             Self::KeepsEditsSince(began) => {
                 collisions(arrived, to)?.iter().try_for_each(|it| it.keep_edit(began))
@@ -81,6 +86,11 @@ impl Collision {
     fn is_equal(&self) -> io::Result<bool> {
         Ok(is_file(&self.arrived)
             && content::is_equal(fs::File::open(&self.arrived)?, fs::File::open(&self.local)?)?)
+    }
+
+    fn is_local_newer(&self) -> io::Result<bool> {
+        let modified = |path| fs::symlink_metadata(path)?.modified();
+        Ok(modified(&self.local)? > modified(&self.arrived)?)
     }
 
     fn link_local(&self, to: &Path) -> io::Result<()> {

@@ -24,6 +24,7 @@ use crate::client::Client;
 use crate::cp;
 use crate::exec_stream::Absent;
 use crate::failure::Failure;
+use crate::job_client;
 
 const PARTIAL: &str = "partial";
 pub(super) const INCOMPLETE: &str = "it is incomplete";
@@ -108,8 +109,8 @@ impl ResultPath {
 /// Where a result is read.
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
-    /// The IDs of the task and its framework.
-    Node((&'a str, &'a str)),
+    /// The IDs of the task and its framework, and the attempt unless the task cannot start again.
+    Node((&'a str, &'a str), Option<&'a ResultRequest>),
     Store(&'a ResultRequest, &'a StoredFile),
 }
 
@@ -144,6 +145,17 @@ pub(super) async fn read_stored<T: Send + 'static>(
     read?.map_err(|source| Failure::Io { action: "cannot write it", source })
 }
 
+/// A node serves the sandbox of a task's last attempt, and another one may have started since the request was made.
+async fn check_is_last_attempt(client: &Client, request: &ResultRequest) -> Result<(), Failure> {
+    let target = job_client::get(client, request.job.clone().unwrap_or_default()).await?;
+    let last = target.task.as_ref().and_then(|task| task.attempts.last());
+    if last.is_some_and(|last| last.start_id != request.start_id) {
+        let message = "the task has started again meanwhile; repeat the command".to_owned();
+        return Err(Failure::Call { action: "its node cannot send it", message });
+    }
+    Ok(())
+}
+
 /// Copies a result to its path in the sandbox below `root`, with the ending `.partial` if `is_partial`.
 /// Nothing changes there before all has arrived, and a folder there is merged.
 pub(super) async fn copy(
@@ -176,11 +188,15 @@ pub(super) async fn copy(
         set.as_ref().is_none_or(|set| above.join(path).ancestors().any(|it| is_result(set, it)))
     };
     let lack = match from {
-        Source::Node(task) => {
+        Source::Node(task, request) => {
             let source = source.to_string_lossy();
             let into = into.to_string_lossy();
-            match cp::fetch(client, task, &source, Some(&result.selection), &into, is_wanted).await
-            {
+            let fetched =
+                cp::fetch(client, task, &source, Some(&result.selection), &into, is_wanted).await;
+            if let Some(request) = request {
+                check_is_last_attempt(client, request).await?;
+            }
+            match fetched {
                 Err(failure) if result.glob.is_some() && is_absent(&failure) => {
                     return Err(absent());
                 }

@@ -13,9 +13,8 @@ pub const SIGNAL_BASE: u8 = 128;
 const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;
 
-/// `was_requested`: whoever gets the code has had the task killed.
 #[must_use]
-pub fn of(status: &TaskStatus, was_requested: bool) -> u8 {
+pub fn of(status: &TaskStatus) -> u8 {
     match status.reason() {
         Reason::MemoryLimit => return of_signal(SIGKILL),
         Reason::MaxCompletionTime => return TIMED_OUT,
@@ -26,8 +25,8 @@ pub fn of(status: &TaskStatus, was_requested: bool) -> u8 {
         (TaskState::Finished, code, _) => code.map_or(0, of_exit),
         (TaskState::Failed | TaskState::Killed, _, Some(signal)) => of_signal(signal),
         (TaskState::Failed, Some(code), None) if code != 0 => of_exit(code),
-        (TaskState::Killed, Some(code), None) if code != 0 || was_requested => of_exit(code),
-        // A task that exits with 0 because somebody else has killed it is not complete.
+        (TaskState::Killed, Some(code), None) if code != 0 => of_exit(code),
+        // A task that exits with 0 because it was killed is not complete.
         (TaskState::Killed, ..) => of_signal(SIGTERM),
         _ => UNKNOWN,
     }

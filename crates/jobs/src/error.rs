@@ -65,6 +65,8 @@ pub enum JobError {
          it has checkpoints"
     )]
     InputFixed(u64),
+    #[error("job {0} would wait for itself, perhaps through other jobs, and could never start")]
+    DependencyCycle(u64),
     #[error(
         "you would have {count} {what} with results or checkpoints, and the limit is {limit}; \
          `headroom job delete` removes finished jobs"

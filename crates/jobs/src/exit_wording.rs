@@ -117,7 +117,7 @@ const fn describe_interruption(interruption: Interruption) -> &'static str {
         Interruption::NodeRestarted => "was lost when its node restarted",
         Interruption::SupervisorLost => "was lost with its supervisor",
         Interruption::ExitUnknown => "has an unknown result",
-        Interruption::Paused => "was interrupted by a pause while its node had no allocator",
+        Interruption::Paused => "was interrupted by a pause of its node",
         Interruption::DiskFull => "was interrupted by a full disk",
         Interruption::NodeOutOfMemory => "was killed because its node ran out of memory",
         Interruption::Starved => {

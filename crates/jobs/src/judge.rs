@@ -15,6 +15,10 @@ pub(crate) struct Findings {
     /// A required output is missing. In a gang, no rank has written it.
     pub(crate) lacks_output: bool,
     pub(crate) was_starved: bool,
+    /// Its node has frozen it for so long that timeouts may have expired.
+    pub(crate) was_frozen: bool,
+    /// It is a rank of a gang that goes on, so its job kills it only when another rank has not succeeded.
+    pub(crate) has_peers: bool,
     pub(crate) memory: MemoryBound,
     /// A node is left that has not failed to start the task.
     pub(crate) has_untried_node: bool,
@@ -83,6 +87,10 @@ fn of_cluster(attempt: &Attempt, findings: Findings) -> Option<Verdict> {
         (_, Reason::KilledByOperator) => {
             return Some(Verdict::Cancelled(Cancellation::KilledByUser));
         }
+        // The other rank has waited for this one in vain.
+        (_, Reason::KilledByFramework) if findings.has_peers && findings.was_frozen => {
+            Interruption::Paused
+        }
         (_, Reason::KilledByFramework | Reason::FrameworkRemoved) => {
             return Some(Verdict::Cancelled(Cancellation::StoppedByJob));
         }
@@ -135,7 +143,8 @@ fn excuse(failure: Failure, attempt: &Attempt, findings: Findings) -> Option<Int
         Failure::TimeLimit | Failure::StoppedEarly => {
             findings.was_starved.then_some(Interruption::Starved)
         }
-        _ => facts.disk_was_full.then_some(Interruption::DiskFull),
+        _ if facts.disk_was_full => Some(Interruption::DiskFull),
+        _ => findings.was_frozen.then_some(Interruption::Paused),
     }
 }
 

@@ -43,7 +43,7 @@ pub enum Interruption {
     SupervisorLost,
     /// The task has exited since a restored backup was saved.
     ExitUnknown,
-    /// The task has failed after its node had paused it for lack of a lease.
+    /// The task or its gang has failed after its node had paused it, for an owner or for lack of a lease.
     Paused,
     DiskFull,
     NodeOutOfMemory,
@@ -116,8 +116,8 @@ impl Failure {
 }
 
 impl Interruption {
-    /// Whether the task may have caused it itself, by filling the disk, leaking memory or never finishing.
+    /// Whether the task may have caused it itself, by filling the disk, leaking memory, failing anyway or never finishing.
     pub(crate) const fn may_be_own_fault(self) -> bool {
-        matches!(self, Self::DiskFull | Self::NodeOutOfMemory | Self::Starved)
+        matches!(self, Self::DiskFull | Self::NodeOutOfMemory | Self::Paused | Self::Starved)
     }
 }

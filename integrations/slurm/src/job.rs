@@ -159,7 +159,7 @@ fn outcome(attempt: &TaskAttempt) -> (State, (i32, i32)) {
         (.., Some(signal @ 1..)) => (State::Failed, (0, signal)),
         _ => (
             State::Failed,
-            (attempt.terminal_status().map_or(1, |it| exit_code::of(&it, false).into()), 0),
+            (attempt.terminal_status().map_or(1, |it| exit_code::of(&it).into()), 0),
         ),
     }
 }

@@ -2,12 +2,17 @@
 //! updates, so this compares records with what it has seen.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
 
-use headroom_proto::v1::{JobRecord, MpiAbort, Reason, TaskAttempt, TaskRecord, TaskState};
+use headroom_proto::v1::{
+    JobRecord, MpiAbort, Reason, TaskAttempt, TaskRecord, TaskState, Verdict,
+};
 use serde_json::json;
 use tokio::sync::watch;
 
+use super::Options;
 use super::follow::{Follower, Followers};
+use super::repeated_output::Position;
 use crate::client::Client;
 use crate::exit;
 use crate::job::print::EventWriter;
@@ -31,6 +36,8 @@ pub(super) struct Attempts {
     /// Set for a gang.
     max_restarts: Option<u32>,
     follows_output: bool,
+    /// Where the next attempt's standard output begins. `None`: each attempt's is written whole.
+    next_position: Option<Position>,
     /// By task, the oldest first.
     seen: BTreeMap<String, Vec<Seen>>,
     restarts: u32,
@@ -45,17 +52,15 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub(super) fn new(
-        client: &Client,
-        events: &EventWriter,
-        max_restarts: Option<u32>,
-        follows_output: bool,
-    ) -> Self {
+    pub(super) fn new(client: &Client, events: &EventWriter, options: &Options<'_>) -> Self {
+        let is_plain = options.max_restarts.is_none() && !events.is_json();
         Self {
             client: client.clone(),
             events: events.clone(),
-            max_restarts,
-            follows_output,
+            max_restarts: options.max_restarts,
+            follows_output: !options.detach,
+            next_position: (is_plain && !options.resumes && !io::stdout().is_terminal())
+                .then(Position::default),
             seen: BTreeMap::new(),
             restarts: 0,
             has_culprit: false,
@@ -163,8 +168,17 @@ impl Attempts {
                 (sink, Some(rank)) => sink.with_prefix(format!("[{rank}] ")),
                 (sink, None) => sink,
             };
-            seen.follower = Some(self.followers.add(&self.client, attempt, sink));
+            let position = self.next_position.as_ref().map(Position::of_next_attempt);
+            seen.follower = Some(self.followers.add(&self.client, attempt, sink, position));
         }
+        // The output of a retry follows that of the failure, as in `command || command`.
+        if attempt.verdict() == Verdict::Failed {
+            self.next_position = self.next_position.take().map(|_| Position::default());
+        }
+        seen.follower
+            .iter()
+            .filter(|_| attempt.verdict() == Verdict::Succeeded)
+            .for_each(Follower::note_success);
         seen.follower.iter().filter(|_| attempt.finished_ms.is_some()).for_each(Follower::end);
         true
     }

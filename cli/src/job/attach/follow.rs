@@ -10,14 +10,20 @@ use headroom_proto::v1::TaskAttempt;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet, block_in_place};
 
+use super::repeated_output::Position;
 use crate::client::Client;
 use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
 /// After the tasks' end, an output that can't be read for this long is given up. The next allocator
 /// leads before that.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a task that has succeeded, because its command would then fail.
+const TIMEOUT_AFTER_SUCCESS: Duration = Duration::from_secs(300);
 /// Pause between attempts to read an unreadable output.
 const RETRY: Duration = Duration::from_millis(500);
+
+const MIXED: &str = "standard output begins with that of an interrupted attempt, which differs from the last one's; \
+                     `headroom logs` has the right one";
 
 /// The part of an output that did not arrive here.
 #[derive(Debug, Default)]
@@ -25,6 +31,8 @@ struct Missing {
     lost_bytes: u64,
     /// Why the rest can't be read.
     unreadable: Option<String>,
+    /// The standard output of the latest attempt, with that attempt's number.
+    latest: Option<(usize, Position)>,
 }
 
 /// The readers of the tasks' outputs, two for each attempt.
@@ -33,15 +41,23 @@ pub(super) struct Followers {
     readers: JoinSet<Missing>,
     /// Of the readers that are done.
     missing: Missing,
+    attempts: usize,
     /// The first error of a reader that can't write.
     tell: mpsc::Sender<io::Error>,
     unwritable: mpsc::Receiver<io::Error>,
 }
 
+/// What the readers of an attempt know of its exit.
+#[derive(Debug, Default)]
+struct Exit {
+    has_ended: AtomicBool,
+    has_succeeded: AtomicBool,
+}
+
 /// The readers of one attempt. Once it is dropped, they expect no further output.
 #[derive(Debug)]
 pub(super) struct Follower {
-    ended: Arc<AtomicBool>,
+    exit: Arc<Exit>,
     readers: [AbortHandle; 2],
 }
 
@@ -52,7 +68,11 @@ impl Follower {
     }
 
     pub(super) fn end(&self) {
-        self.ended.store(true, Ordering::Relaxed);
+        self.exit.has_ended.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_success(&self) {
+        self.exit.has_succeeded.store(true, Ordering::Relaxed);
     }
 }
 
@@ -65,7 +85,13 @@ impl Drop for Follower {
 impl Followers {
     pub(super) fn new() -> Self {
         let (tell, unwritable) = mpsc::channel(1);
-        Followers { readers: JoinSet::new(), missing: Missing::default(), tell, unwritable }
+        Followers {
+            readers: JoinSet::new(),
+            missing: Missing::default(),
+            attempts: 0,
+            tell,
+            unwritable,
+        }
     }
 
     pub(super) fn add(
@@ -73,18 +99,27 @@ impl Followers {
         client: &Client,
         attempt: &TaskAttempt,
         sink: impl Fn(Stream) -> OutputSink,
+        position: Option<Position>,
     ) -> Follower {
+        self.attempts += 1;
+        let mut position = position.map(|position| (self.attempts, position));
         while let Some(done) = self.readers.try_join_next() {
             self.missing.add(done.unwrap_or_default());
         }
-        let (TaskAttempt { task_id, framework_id, start_id, .. }, ended) =
-            (attempt, Arc::default());
+        let (TaskAttempt { task_id, framework_id, start_id, .. }, exit) = (attempt, Arc::default());
         let readers = [Stream::Stdout, Stream::Stderr].map(|stream| {
             let reader = LogReader::new(client, task_id, framework_id, stream.name());
             let reader = reader.of_start(start_id).waiting();
-            self.readers.spawn(follow(reader, sink(stream), Arc::clone(&ended), self.tell.clone()))
+            let position = position.take_if(|_| matches!(stream, Stream::Stdout));
+            self.readers.spawn(follow(
+                reader,
+                sink(stream),
+                position,
+                Arc::clone(&exit),
+                self.tell.clone(),
+            ))
         });
-        Follower { ended, readers }
+        Follower { exit, readers }
     }
 
     /// Waits until the output can't be written, and returns the error.
@@ -109,12 +144,16 @@ impl Missing {
     fn add(&mut self, other: Self) {
         self.lost_bytes += other.lost_bytes;
         self.unreadable = self.unreadable.take().or(other.unreadable);
+        let both = self.latest.take().into_iter().chain(other.latest);
+        self.latest = both.max_by_key(|(attempt, _)| *attempt);
     }
 
     fn in_words(self) -> Option<String> {
         let rest =
             self.unreadable.map(|why| format!("the rest of the output cannot be read: {why}"));
+        let is_mixed = self.latest.is_some_and(|(_, position)| !position.has_written_own_output());
         rest.or_else(|| (self.lost_bytes > 0).then(|| log_reader::lost(self.lost_bytes)))
+            .or_else(|| is_mixed.then(|| MIXED.to_owned()))
     }
 }
 
@@ -122,18 +161,22 @@ impl Missing {
 async fn follow(
     mut reader: LogReader,
     mut sink: OutputSink,
-    ended: Arc<AtomicBool>,
+    position: Option<(usize, Position)>,
+    exit: Arc<Exit>,
     tell: mpsc::Sender<io::Error>,
 ) -> Missing {
-    let (mut missing, mut unreadable_since) = (Missing::default(), None);
+    let mut missing = Missing { latest: position, ..Missing::default() };
+    let mut unreadable_since = None;
     loop {
-        let has_ended = ended.load(Ordering::Relaxed);
+        let has_ended = exit.has_ended.load(Ordering::Relaxed);
+        let has_succeeded = exit.has_succeeded.load(Ordering::Relaxed);
+        let timeout = if has_succeeded { TIMEOUT_AFTER_SUCCESS } else { TIMEOUT };
         let piece = match reader.next().await {
             Ok(piece) => piece,
             // The output does not exist yet, or the allocator or the node does not answer.
             Err(status) => {
                 if has_ended
-                    && unreadable_since.get_or_insert_with(Instant::now).elapsed() > TIMEOUT
+                    && unreadable_since.get_or_insert_with(Instant::now).elapsed() > timeout
                 {
                     return Missing { unreadable: Some(status.message().into()), ..missing };
                 }
@@ -146,7 +189,10 @@ async fn follow(
         let is_last = piece.ended || (has_ended && piece.data.is_empty());
         // A pager can block this write for hours. Other tasks must continue.
         let written = block_in_place(|| {
-            sink.write(&piece.data)?;
+            sink.write(match &mut missing.latest {
+                Some((_, position)) => position.advance(&piece.data),
+                None => &piece.data,
+            })?;
             if is_last { sink.finish() } else { Ok(()) }
         });
         if let Err(error) = written {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use headroom_proto::v1::{JobKind, JobRecord, ResultRequest};
+use headroom_proto::v1::{JobKind, JobRecord, JobState, ResultRequest};
 
 use super::{FetchArgs, copy_all, partial_paths};
 use crate::client::Client;
@@ -63,7 +63,9 @@ impl Run<'_> {
     /// The node has a result first. The store has it also when the node is gone.
     async fn copy(&self, output: &str) -> Result<Copied, Failure> {
         let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
-        match self.copy_from(Source::Node((&self.job.name, &self.job.framework_id)), &result).await
+        match self
+            .copy_from(Source::Node((&self.job.name, &self.job.framework_id), None), &result)
+            .await
         {
             Err(failure) if failure.is_temporary() => {
                 self.copy_stored(output, &result).await?.ok_or(failure)
@@ -98,7 +100,7 @@ impl Run<'_> {
     }
 
     async fn copy_from(&self, source: Source<'_>, result: &ResultPath) -> Result<Copied, Failure> {
-        let is_partial = self.exit_code != exit::OK;
+        let is_partial = self.exit_code != exit::OK && self.job.state() != JobState::Succeeded;
         let overwriting = Overwriting::KeepsEditsSince(self.began);
         results::copy(self.client, source, result, Path::new(""), is_partial, overwriting).await
     }

@@ -348,7 +348,8 @@ impl Machine {
         };
         if task.state == TaskState::Killing {
             let drains = self.drain_order(agent, handle).is_some();
-            let reason = if drains { Reason::AgentDraining } else { Reason::KilledByFramework };
+            let ordered = task.kill.as_ref().map_or(Reason::KilledByFramework, |kill| kill.reason);
+            let reason = if drains { Reason::AgentDraining } else { ordered };
             return (TaskState::Killed, reason, "it was killed before its agent started it");
         }
         if unconfirmed.repeats < MAX_REPEATS {

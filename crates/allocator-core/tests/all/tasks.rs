@@ -319,6 +319,13 @@ fn a_launch_order_is_not_repeated_for_a_confirmed_or_killed_task() {
     let effects = cluster.agent_returns(&[]);
     let killed = [(TaskState::Killed, Reason::KilledByFramework)];
     assert_eq!((launched(&effects).len(), told(&effects)), (0, killed.to_vec()));
+
+    // It keeps the reason of the kill, so that a job does not take a preemption for its own cancellation.
+    let mut cluster = plain();
+    let handle = launched(&cluster.accept(vec![task("t")]))[0][0];
+    cluster.apply(Command::OperatorKill(handle, None));
+    let effects = cluster.agent_returns(&[]);
+    assert_eq!(told(&effects), [(TaskState::Killed, Reason::KilledByOperator)]);
 }
 
 #[test]

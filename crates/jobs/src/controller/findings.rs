@@ -17,6 +17,8 @@ use headroom_allocator_core::{tasks::Reason, time_use::TimeUse};
 
 /// A task that so many nodes cannot start is taken to be wrong itself.
 const MAX_UNSTARTABLE_ON: usize = 5;
+/// A shorter freeze explains no failure.
+const MIN_PAUSE_MS: u64 = 5_000;
 const LOST_PROCESS: &str = "the kernel killed one of its processes for lack of memory";
 pub(crate) const MADE_ROOM: &str =
     "it or other lent tasks have grown beyond what their node or a limit of their user leaves";
@@ -30,8 +32,11 @@ pub(super) fn judge_current(
     growth: Option<Growth>,
 ) {
     let memory = lent_sizes::exited(job, cx, position, attempt, growth);
+    let is_wanted = job.is_live() && job.tasks.get(position).stop.is_none();
     let findings = Findings {
         memory,
+        was_frozen: frozen_ms(attempt) >= MIN_PAUSE_MS && !job.spec().task(position).no_requeue,
+        has_peers: job.spec().gang.is_some() && is_wanted,
         was_starved: was_starved(job, attempt),
         has_untried_node: attempt.reason == Reason::LaunchFailed
             && job.tasks.get(position).unstartable_on.len() + 1 < MAX_UNSTARTABLE_ON
@@ -92,12 +97,20 @@ fn missing_outputs(job: &Job, position: usize, attempt: &Attempt) -> OutputSet {
     })
 }
 
+fn frozen_ms(attempt: &Attempt) -> u64 {
+    attempt.time_use.as_ref().and_then(|time_use| time_use.frozen_ms).unwrap_or(0)
+}
+
 /// Backfill and operators count on a time limit, so it is never extended. A starved task starts again instead.
 fn was_starved(job: &Job, attempt: &Attempt) -> bool {
     if attempt.reason != Reason::MaxCompletionTime && !attempt.facts.was_warned {
         return false;
     }
     let Some(times) = job.times_of(attempt) else { return false };
+    // A task is also frozen for each of its own checkpoints.
+    if !job.spec().has_checkpoints() && frozen_ms(attempt) >= MIN_PAUSE_MS.max(times.run_ms / 10) {
+        return true;
+    }
     // Only the time of its run counts, and a task that is frozen also looks idle.
     let time_use = TimeUse { idle_ms: 0, ..times.time_use };
     let of_run = Times { queued_ms: None, fetching_ms: None, lost_ms: 0, time_use, ..times };

@@ -136,6 +136,7 @@ impl Engine {
             return Err(JobError::OtherTasks);
         }
         self.keep_inputs(job, &[], &mut dependencies)?;
+        self.check_no_cycle(number, &dependencies)?;
         self.check_sources(&dependencies)?;
         spec.columns.clone_from(&job.spec().columns);
         let named = redeploy::prepare(job, &mut spec, &options)?;
@@ -341,6 +342,7 @@ impl Engine {
             None => job.header().dependencies.clone(),
         };
         self.keep_inputs(job, &positions, &mut dependencies)?;
+        self.check_no_cycle(number, &dependencies)?;
         self.check_sources(&dependencies)?;
         spec.awaits_client = false;
         let task_ids: Vec<_> = positions.iter().map(|position| spec.task_id(*position)).collect();

@@ -3,11 +3,13 @@
 use super::Engine;
 use crate::{
     context::Now,
+    error::JobError,
     job::{Dependency, Job, Status},
     limits::POLL_INTERVAL,
     task::Outcome,
 };
 use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};
+use std::collections::BTreeSet;
 
 /// A wait for several is as far as the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,6 +134,26 @@ impl Engine {
         job.controller.is_stuck = is_stuck;
         job.controller.next_dependency_check = now + POLL_INTERVAL;
         job.controller.held.contains(&true).then_some(now + POLL_INTERVAL)
+    }
+
+    /// Refuses new dependencies of an existing job through which it would wait for itself.
+    pub(super) fn check_no_cycle(
+        &self,
+        number: u64,
+        dependencies: &[Dependency],
+    ) -> Result<(), JobError> {
+        let mut open: Vec<_> = dependencies.iter().filter(|it| !it.is_met).collect();
+        let mut visited = BTreeSet::new();
+        while let Some(dependency) = open.pop() {
+            let Some(earlier) = self.earlier(dependency) else { continue };
+            if earlier.number() == number {
+                return Err(JobError::DependencyCycle(number));
+            }
+            if !earlier.is_finished() && visited.insert(earlier.number()) {
+                open.extend(earlier.waits_for());
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn earlier(&self, dependency: &Dependency) -> Option<&Job> {

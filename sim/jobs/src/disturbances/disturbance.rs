@@ -71,6 +71,7 @@ impl Disturbance {
                 | Self::FullDiskIgnored
                 | Self::NodeOutOfMemory
                 | Self::FrozenUntilTimeLimit
+                | Self::PausedThenFails
         )
     }
 

@@ -157,3 +157,33 @@ fn an_optional_output_may_be_missing_and_one_rank_may_write_for_its_gang() {
     let alarm = ann.run("headroom run sh -c 'kill -ALRM $$'");
     assert!(alarm.err.contains("SIGALRM") && !alarm.err.contains("Slurm"), "{alarm:?}");
 }
+
+#[test]
+fn a_run_that_is_stopped_is_no_success_and_a_fetch_keeps_edits() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.laptop.shell("ann");
+    let script = "trap \"exit 0\" TERM INT; echo half > rows; echo ready; sleep 600 & wait";
+    let stopped = ann.run(&format!(
+        "headroom run -o rows sh -c '{script}' > log & until test -s log; do sleep 0.1; done; kill $!; wait $!"
+    ));
+    assert_eq!((stopped.code, ann.out("echo rows*").as_str()), (143, "rows.partial"));
+
+    ann.out(
+        "headroom run -n pair --array 1-2 -o v --wait sh -c 'echo 1 > v'; headroom job fetch pair",
+    );
+    ann.out("echo edited > pair/1/v; headroom job fetch pair");
+    assert_eq!(ann.out("cat pair/1/v pair/.headroom-earlier-*/1/v"), "1\nedited");
+}
+
+#[test]
+fn a_job_cannot_be_made_to_wait_for_itself() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out(
+        "headroom run --queue -n first sleep 600
+        headroom run --after first -n second true; headroom run --after second -n third true",
+    );
+    for earlier in ["second", "third"] {
+        ann.fails(&format!("headroom job retry second --after {earlier}"), "wait for itself");
+    }
+}

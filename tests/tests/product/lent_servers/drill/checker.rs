@@ -98,7 +98,11 @@ pub(super) fn check(seen: &Observations) -> Vec<Violation> {
     for record in &seen.records {
         violations.extend(check_record(seen, record));
     }
-    violations.extend(overlaps(&seen.attempts));
+    // A service runs on when its node is cut off.
+    let is_service =
+        |name: &str| seen.jobs.iter().any(|job| job.name == name && job.kind == JobKind::Service);
+    let overlaps = overlaps(&seen.attempts).into_iter();
+    violations.extend(overlaps.filter(|overlap| !overlap.job().is_some_and(is_service)));
     for (position, command) in seen.failed_commands.iter().enumerate() {
         if !may_fail(seen, command) {
             violations.push(Violation::CommandFailed { job: command.job.clone(), position });
@@ -156,7 +160,9 @@ fn check_record(seen: &Observations, record: &JobRecord) -> Vec<Violation> {
     let is_endless = seen.jobs.iter().any(|job| job.name == record.name && job.kind.is_endless());
     let right_state = if is_endless { RecordState::Cancelled } else { RecordState::Succeeded };
     let mut violations = Vec::new();
-    if record.state != right_state {
+    // A cron job that is stopped as a run ends has the result of that run.
+    let is_cron = seen.jobs.iter().any(|job| job.name == record.name && job.kind == JobKind::Cron);
+    if record.state != right_state && !(is_cron && record.state == RecordState::Succeeded) {
         violations.push(Violation::WrongState { job: record.name.clone(), state: record.state });
     }
     if record.used_retries > 0 {
