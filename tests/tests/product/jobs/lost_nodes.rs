@@ -24,7 +24,7 @@ fn a_task_that_may_start_only_once_fails_with_its_node() {
     let why = cluster.expect_success(&["why", "once"]);
     assert!(why.contains("was lost with its node") && why.contains("job retry"), "{why}");
     cluster.start_agent(&settings, &[]);
-    wait_until("the task is killed", || cluster.task_pids().is_empty());
+    cluster.wait_until_empty();
     assert!(!is_lost(&cluster));
 }
 

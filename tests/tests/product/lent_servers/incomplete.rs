@@ -172,7 +172,7 @@ fn a_run_that_is_stopped_is_no_success_and_a_fetch_keeps_edits() {
         "headroom run -n pair --array 1-2 -o v --wait sh -c 'echo 1 > v'; headroom job fetch pair",
     );
     ann.out("echo edited > pair/1/v; headroom job fetch pair");
-    assert_eq!(ann.out("cat pair/1/v pair/.headroom-earlier-*/1/v"), "1\nedited");
+    assert_eq!(ann.out("cat pair/1/v pair/1/.headroom-earlier-*/v"), "1\nedited");
 }
 
 #[test]
