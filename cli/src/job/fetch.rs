@@ -184,7 +184,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
         overwriting: if args.delete && is_merged {
             Overwriting::KeepsEarlier
         } else {
-            Overwriting::KeepsNewer
+            Overwriting::ReplacesOlder
         },
     };
     let dir = |task: &TaskRecord| match (&target.task, task.index) {

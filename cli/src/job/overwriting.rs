@@ -13,7 +13,7 @@ use crate::output;
 #[derive(Clone, Copy)]
 pub(super) enum Overwriting {
     /// It moves to a hidden folder if it is newer than the result, because somebody has edited it.
-    KeepsNewer,
+    ReplacesOlder,
     /// It moves to a hidden folder, because it may be the only copy of another result.
     KeepsEarlier,
     /// It stays if it has changed since this time, while the task has only returned the copy that it was sent.
@@ -29,7 +29,7 @@ impl Overwriting {
     /// Call it before `arrived` is merged into `to`, which is below `root`.
     pub(super) fn prepare(self, arrived: &Path, to: &Path, root: &Path) -> io::Result<()> {
         match self {
-            Self::KeepsNewer => {
+            Self::ReplacesOlder => {
                 let mut newer = collisions(arrived, to)?;
                 newer.retain(|it| it.is_local_newer().unwrap_or(true));
                 keep_earlier(&newer, root)
