@@ -121,7 +121,7 @@ async fn attach(
     let events = EventWriter::new(output, args.verbose, &plan.task_id);
     let (name, detach) = (&plan.task_id, plan.mode == Mode::Detached);
     let max_restarts = plan.job.gang.as_ref().map(|gang| gang.max_restarts);
-    let resumes = plan.policy.checkpoint.is_some();
+    let resumes = plan.policy.checkpoint.is_some() || plan.policy.always;
     let options =
         Options { name, detach, max_restarts, resumes, timeout: args.timeout, away: args.away };
     let mut attachment = Attachment::new(client, &events, options, signals);

@@ -45,7 +45,7 @@ pub(crate) struct Options<'a> {
     pub(crate) detach: bool,
     /// Set for a gang.
     pub(crate) max_restarts: Option<u32>,
-    /// An attempt goes on from the checkpoint of the one before it.
+    /// An attempt goes on from the one before it, by a checkpoint or as a service.
     pub(crate) resumes: bool,
     /// How long the tasks may wait for resources.
     pub(crate) timeout: Option<Duration>,

@@ -88,7 +88,7 @@ fn ctrl_c_ends_all_tasks() {
     wait_until("both run", || gang.out().matches("ready").count() == 2);
     gang.signal(Signal::SIGINT);
     let done = gang.done();
-    assert_eq!(done.code, 0, "{done:?}");
+    assert_eq!(done.code, 143, "{done:?}");
     cluster.wait_until_empty();
 }
 
