@@ -46,7 +46,7 @@ fn a_lent_job_gives_its_memory_to_an_owner_resumes_and_is_fetched() {
     ann.until("headroom logs long | grep ready");
     let mut owner = Program::start("growing-owner", &["python3", "-c", OWNER]);
     let preempted =
-        "until headroom inspect long | grep 'taken back.*out of memory'; do sleep 1; done";
+        "until headroom inspect long | grep 'preempted.*out of memory'; do sleep 1; done";
     // Filling a large machine takes minutes.
     assert_eq!(ann.spawn(preempted).done_within(LONG).code, 0);
     assert!(owner.is_running(), "the owner was killed");
