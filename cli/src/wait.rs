@@ -109,7 +109,8 @@ async fn for_job(
     client: &Client,
     output: Output,
 ) -> Result<RunOutcome, Failure> {
-    let (bar, mut retry_window) = (progress_bar(&target, output), RetryWindow::OF_JOB);
+    let bar = progress_bar(&target, output);
+    let mut retry_window = RetryWindow::OF_JOB;
     let request = GetJobRequest { job: Some(target.selector()), ..GetJobRequest::default() };
     // Standard output has only results.
     let events = EventWriter::new(Output { json: false, ..output }, false, target.name());

@@ -150,7 +150,7 @@ async fn check_is_last_attempt(client: &Client, request: &ResultRequest) -> Resu
     let target = job_client::get(client, request.job.clone().unwrap_or_default()).await?;
     let last = target.task.as_ref().and_then(|task| task.attempts.last());
     if last.is_some_and(|last| last.start_id != request.start_id) {
-        let message = "the task has started again meanwhile; repeat the command".to_owned();
+        let message = "the task has started again during the copy; repeat the command".to_owned();
         return Err(Failure::Call { action: "its node cannot send it", message });
     }
     Ok(())

@@ -175,11 +175,14 @@ impl Attempts {
         if attempt.verdict() == Verdict::Failed {
             self.next_position = self.next_position.take().map(|_| Position::default());
         }
-        seen.follower
-            .iter()
-            .filter(|_| attempt.verdict() == Verdict::Succeeded)
-            .for_each(Follower::note_success);
-        seen.follower.iter().filter(|_| attempt.finished_ms.is_some()).for_each(Follower::end);
+        if let Some(follower) = &seen.follower {
+            if attempt.verdict() == Verdict::Succeeded {
+                follower.note_success();
+            }
+            if attempt.finished_ms.is_some() {
+                follower.end();
+            }
+        }
         true
     }
 
