@@ -131,6 +131,7 @@ class Jobs(unittest.TestCase):
 
     def test_a_wrong_option_is_named(self) -> None:
         self.assertRaisesRegex(TypeError, "Options.memory_mib", Options, memory_mib="1GiB")
+        self.assertRaisesRegex(TypeError, "number of tasks, not range", Client().submit, "true", array=range(0))
         self.assertRaisesRegex(TypeError, "'SEED'", Options, env={"SEED": 1})
 
     def test_a_failure_that_is_no_attempts_has_its_cause(self) -> None:

@@ -1,5 +1,6 @@
 """Submits jobs."""
 
+import operator
 import os
 import uuid
 from collections.abc import Mapping, Sequence
@@ -79,8 +80,8 @@ class Client:
         options = options or Options()
         outputs = [outputs] if isinstance(outputs, str) else list(outputs)
         optional_outputs = [optional_outputs] if isinstance(optional_outputs, str) else list(optional_outputs)
-        if array is not None and array < 1:
-            raise ValueError(f"an array needs at least one task, not {array}")
+        if array is not None:
+            array = _task_count(array)
         with closing(Inputs(self._transport, options)) as inputs:
             return self._submit(
                 command,
@@ -169,11 +170,9 @@ class Client:
             "accepts_revocable": options.is_revocable(),
             "only_revocable": options.is_revocable(),
             "outputs": outputs,
+            "optional_outputs": list(optional_outputs),
             "job": job_description,
         }
-        # An older allocator refuses the field.
-        if optional_outputs:
-            specification["optional_outputs"] = list(optional_outputs)
         request: Json = {"specification": specification}
         if options._is_guaranteed() and self._only_lends():
             request["only_guaranteed"] = True
@@ -181,3 +180,15 @@ class Client:
         if not pool:
             job._warn_if_impossible()
         return job
+
+
+def _task_count(array: int) -> int:
+    try:
+        count = operator.index(array)
+    except TypeError:
+        raise TypeError(
+            f"array is the number of tasks, not {array!r}; with array=3, they have HEADROOM_INDEX 0, 1 and 2"
+        ) from None
+    if count < 1:
+        raise ValueError(f"an array needs at least one task, not {array}")
+    return count
