@@ -6,6 +6,7 @@ import dataclasses
 import enum
 import functools
 import io
+import multiprocessing
 import os
 import resource
 import signal
@@ -15,6 +16,7 @@ import threading
 import time
 import traceback
 import unittest
+import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -275,6 +277,34 @@ class Failures(unittest.TestCase):
             self.assertRaisesRegex(JobFailed, "input 2 of the map", next, after)
             pipeline = executor.submit(os.system, "perl -e '$x = 1; $x x= 500 << 20' | wc -l")
             self.assertRaisesRegex(JobFailed, "ran out of memory", pipeline.result)
+
+    def test_a_process_that_a_call_has_left_fails_no_later_call(self) -> None:
+        # It needs too much memory as soon as the next call has begun.
+        wait_and_grow = f"while [ ! -e ~/next ]; do sleep 0.1; done; python3 -c 'b\"a\" * {500 << 20}'"
+
+        def leave(command: str, *, has_session: bool) -> int:
+            Path.home().joinpath("next").unlink(missing_ok=True)
+            return subprocess.Popen(command, shell=True, start_new_session=has_session).pid
+
+        def innocent() -> None:
+            Path.home().joinpath("next").touch()
+            time.sleep(4)
+
+        with Executor(Options(memory_mib=200), max_workers=1) as executor:
+            for command, has_session in ((wait_and_grow, False), (f"({wait_and_grow}) &", True)):
+                with warnings.catch_warnings(action="ignore"):
+                    executor.submit(leave, command, has_session=has_session).result()
+                executor.submit(innocent).result()
+            with self.assertWarnsRegex(UserWarning, "left `.*sleep 600` running"):
+                executor.submit(leave, "exec sleep 600", has_session=False).result()
+
+    def test_the_helpers_of_multiprocessing_cost_no_new_process(self) -> None:
+        def use_pool() -> int:
+            with multiprocessing.get_context("spawn").Pool(1):
+                return os.getpid()
+
+        with Executor(1) as executor:
+            self.assertEqual(executor.submit(use_pool).result(), executor.submit(os.getpid).result())
 
     def test_the_time_limit_is_for_each_call(self) -> None:
         with Executor(Options(max_time_s=5), max_workers=1) as executor:

@@ -126,6 +126,20 @@ with Executor(Options(requirements=False)) as it:
         self.assertEqual(lines, expected, done.stderr)
         self.assertIn("Options(upload=['tables:tables'])", error)
 
+    def test_the_files_of_joblib_s_calls_arrive_and_the_next_calls_read_them(self) -> None:
+        code = """
+import joblib, numpy, headroom_cluster.joblib
+from joblib import Parallel, delayed
+square = joblib.Memory("../cache", verbose=0).cache(numpy.square)
+with joblib.parallel_config("headroom"):
+    Parallel(2)(delayed(numpy.save)(f"{number}.npy", number) for number in range(6))
+    print(*Parallel(2)(delayed(numpy.load)(f"{number}.npy") for number in range(6)))
+    print(*Parallel(2)(delayed(square)(number % 3) for number in range(6)))
+print(numpy.load("5.npy"), square.check_call_in_cache(2))
+"""
+        folder = self.project({".git/HEAD": "", "requirements.txt": "numpy\njoblib", "notes/text": ""})
+        self.expect(run(folder / "notes", code), "0 1 2 3 4 5\n0 1 4 0 1 4\n5 True")
+
     def test_calls_draw_from_the_global_generators_of_their_worker(self) -> None:
         code = """
 from random import randint, random, seed

@@ -1,9 +1,11 @@
 """Follows the calls of an executor from another process."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from ._client import Client
+from ._destination import Destination
 from ._errors import HeadroomError
 from ._http import Json
 from ._reader import ObjectLost, Outcome, Reader
@@ -19,9 +21,10 @@ def attach(
     It raises the first exception as `Executor.map` does. A call whose value the executor has taken counts as one. With
     `return_exceptions`, it yields each in its place and goes on.
 
-    It changes nothing: `Client().job(job).cancel()` ends the job.
+    The files of the calls go to the working directory. The job stays as it is: `Client().job(job).cancel()` ends it.
     """
-    reader = Reader((client or Client()).job(job), prints_output=output)
+    here = Path.cwd().resolve()
+    reader = Reader((client or Client()).job(job), Destination(here, here, sent=None), prints_output=output)
     news = reader.read(0, with_batches=True)
     if not news["batches"]:
         raise HeadroomError(f"{reader.job.name} has no calls: its executor has taken them, or a failover has lost them")
@@ -60,7 +63,7 @@ def _outcomes(reader: Reader, news: Json) -> Iterator[Outcome]:
 
 def _load(reader: Reader, outcome: Json, subject: str) -> Outcome:
     try:
-        return reader.load(outcome, subject)[0]
+        return reader.load(outcome, subject, submitted_ns=0)[0]
     except ObjectLost as error:
         return [], error
 

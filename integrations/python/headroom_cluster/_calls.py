@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
+from ._destination import Destination
 from ._errors import ApiError, HeadroomError, JobFailed
 from ._http import Json
 from ._inputs import send
@@ -56,6 +57,7 @@ class Call:
     id: int = 0
     batch: tuple[int, int] = (0, 0)
     repeats: int = 0
+    submitted_ns: int = field(default_factory=time.time_ns)
 
 
 @dataclass
@@ -71,10 +73,11 @@ class _Batch:
 
 
 class Calls:
-    def __init__(self, start_job: Callable[[], Job], *, prints_output: bool) -> None:
+    def __init__(self, start_job: Callable[[], Job], destination: Destination, *, prints_output: bool) -> None:
         self._start_job = start_job
+        self._destination = destination
         self._prints_output = prints_output
-        self._reader = Reader(start_job(), prints_output=prints_output)
+        self._reader = Reader(start_job(), destination, prints_output=prints_output)
         self._uris: dict[str, str] = {}
         # This guards the rest.
         self._changed = threading.Condition()
@@ -347,7 +350,7 @@ class Calls:
     def _receive(self, outcome: Json) -> None:
         if call := self._open.get(outcome["id"]):
             try:
-                self._deliver(call.id, *self._reader.load(outcome, call.subject))
+                self._deliver(call.id, *self._reader.load(outcome, call.subject, call.submitted_ns))
             except QueueReplaced:
                 # The call stays open, and so is submitted again.
                 pass
@@ -375,7 +378,7 @@ class Calls:
             self._changed.notify_all()
             if self._is_over:
                 return
-        reader = Reader(self._reader.patiently(self._start_job), prints_output=self._prints_output)
+        reader = Reader(self._reader.patiently(self._start_job), self._destination, prints_output=self._prints_output)
         with self._changed:
             self._reader = reader
             for call in self._open.values():

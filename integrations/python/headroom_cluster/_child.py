@@ -6,6 +6,7 @@ import selectors
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -13,11 +14,15 @@ from typing import IO
 
 from ._frames import Kind, read_exactly, read_header, write_frame
 from ._pickling import MAX_INLINE_BYTES
+from ._processes import Process, reap_orphans, started_by
 
 SIGKILL = 9
 PIECE_BYTES = 64 << 10
 # What a call has printed before its result, as far as a pipe can hold it.
 MAX_PIECES_BEFORE_RESULT = 16
+# For processes that are about to exit when their call returns, and for those that were killed.
+EXIT_TIMEOUT_S = 1.0
+EXIT_POLL_S = 0.01
 
 
 class Child:
@@ -52,6 +57,7 @@ class Child:
     def receive(self, timeout_s: float) -> tuple[Kind, bytes | IO[bytes]] | None:
         """Copies output until a message comes. A large one is in a file. Raises `EOFError` if the process has died."""
         if not self.copy_output(timeout_s):
+            reap_orphans()
             if self._process.poll() is not None:
                 raise EOFError
             return None
@@ -89,12 +95,29 @@ class Child:
             log.flush()
             self._on_output(name, decoder.decode(data))
 
+    def await_leftovers(self) -> list[Process]:
+        """Returns the processes that a call has left running."""
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
+        while True:
+            leftovers = [it for it in started_by(self._process.pid) if not it.is_idle_helper()]
+            if not leftovers or time.monotonic() > deadline:
+                return leftovers
+            time.sleep(EXIT_POLL_S)
+            self.drain_output()
+
     def kill(self) -> int:
         """Also kills what its calls have started. Returns its exit code, or a negative signal."""
         if sys.platform != "win32":
             with suppress(OSError):
                 os.killpg(self._process.pid, SIGKILL)
         code = self._process.wait()
+        # Those with a process group of their own are orphans now.
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
+        while (orphans := reap_orphans()) and time.monotonic() < deadline:
+            for pid in orphans:
+                with suppress(OSError):
+                    os.kill(pid, SIGKILL)
+            time.sleep(EXIT_POLL_S)
         self.drain_output()
         self._selector.close()
         for file in (self._orders, self._answers, self._process.stdout, self._process.stderr):

@@ -48,7 +48,8 @@ class Executor(concurrent.futures.Executor):
 
     Unless `options` say otherwise, they get the project of the working directory, with the packages of its `uv.lock` or
     `requirements.txt`. All calls get the files as they were at the first one. A call starts again after a preemption,
-    so a function may run more than once.
+    so a function may run more than once. The files that a call writes below its working directory arrive here before
+    its future is done.
 
     `max_workers` is by default one for each CPU of the cluster. `python` starts the interpreter on a node, which must
     have the same minor version as this one. `name` is the job's, for `attach`. `retry_on` has the exceptions that use
@@ -181,7 +182,7 @@ class Executor(concurrent.futures.Executor):
         with self._lock:
             self._check_open()
             while not (self._calls and self._calls.add(calls)):
-                self._calls = Calls(self._workers.start, prints_output=self._prints_output)
+                self._calls = Calls(self._workers.start, self._workers.destination, prints_output=self._prints_output)
                 _unclosed[self._calls] = os.getpid()
                 weakref.finalize(self, self._calls.close).atexit = False
             return self._calls

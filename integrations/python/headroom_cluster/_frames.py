@@ -16,6 +16,11 @@ class Kind(enum.IntEnum):
     RETURNED = 5
     RAISED = 6
     RAISED_TO_RETRY = 7
+    # These two come before a result, if the call has written files, and if the runner has child processes.
+    FILE_ACCESSES = 8
+    HAS_CHILDREN = 9
+    # A result that goes to the caller begins with this, if the call has changed files.
+    FILES = 10
 
 
 def write_frame(pipe: IO[bytes], kind: Kind, data: bytes | memoryview) -> None:

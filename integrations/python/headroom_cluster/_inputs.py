@@ -10,6 +10,7 @@ from typing import IO
 
 from . import _registry_login
 from ._errors import HeadroomError, warn
+from ._file_changes import Stamp, stamp_of
 from ._folder import Folder, mode_for_node
 from ._http import Json, Transport
 from ._options import Options
@@ -28,6 +29,8 @@ class Inputs:
         self.requirements: str | None = None
         # The paths of the directory that do not arrive, or arrive as links to what may not be there.
         self.left_out: list[Path] = []
+        # The files as they were before they were read, by their paths in the sandbox.
+        self.stamps: dict[Path, Stamp] = {}
         self._is_guessed = is_guessed
         self._transport = transport
         self._image = options.image or ""
@@ -79,12 +82,13 @@ class Inputs:
             for note in folder.combine_with(lambda path: any(map(path.is_relative_to, uploads))):
                 warn(f"the directory {options.directory} {note}; Options(upload=['PATH:PATH']) sends one")
             self.left_out = folder.left_out() + folder.links_out()
-            folder.pack(Path(), self._add({"output_file": FOLDER_ARCHIVE}))
+            self._add_folder(folder, Path())
         for name, source in uploads.items():
             mode = mode_for_node(source.stat().st_mode)
             if source.is_dir():
-                Folder(source, is_checkout=False).pack(name, self._add({"output_file": FOLDER_ARCHIVE}))
+                self._add_folder(Folder(source, is_checkout=False), name)
             elif source.is_file():
+                self.stamps[name] = stamp_of(source.stat())
                 uri = {"output_file": name.as_posix(), "extract": False, "mode": mode}
                 with source.open("rb") as content:
                     shutil.copyfileobj(content, self._add(uri))
@@ -92,6 +96,10 @@ class Inputs:
                 raise HeadroomError(f"cannot send {source}: it is not a regular file")
         if self._image.startswith(".") or os.path.isabs(self._image) or self._image.endswith(ARCHIVE_ENDINGS):
             self._image_archive = self._open_files.enter_context(open(self._image, "rb"))
+
+    def _add_folder(self, folder: Folder, name: Path) -> None:
+        self.stamps.update((name / path, stamp_of(status)) for path, status in folder.statuses().items())
+        folder.pack(name, self._add({"output_file": FOLDER_ARCHIVE}))
 
     def _add_requirements(self, file: Path, uploads: dict[Path, Path]) -> None:
         """It is also uploaded by itself, because Git may ignore it."""

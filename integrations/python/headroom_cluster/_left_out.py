@@ -44,15 +44,7 @@ class LeftOutFiles:
             node.is_left_out = True
             node.is_folder = path.endswith("/")
 
-    def guard_this_process(self) -> None:
-        def on_event(event: str, arguments: tuple[Any, ...]) -> None:
-            if event in EVENTS:
-                self._check(event, arguments, sys._getframe().f_back)
-
-        if self._root.children:
-            sys.addaudithook(on_event)
-
-    def _check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
+    def check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
         try:
             search = _search_of(event, arguments)
             if search is None:

@@ -13,6 +13,7 @@ from http import HTTPStatus
 from typing import IO, Any, TypeVar
 
 from ._classes import ResultUnpickler
+from ._destination import Destination
 from ._errors import ApiError, HeadroomError, JobFailed, RemoteTraceback, Unreachable, warn
 from ._http import Json
 from ._job import MAX_QUOTED_CHARS, Job
@@ -42,9 +43,10 @@ class ObjectLost(HeadroomError):
 
 
 class Reader:
-    def __init__(self, job: Job, *, prints_output: bool) -> None:
+    def __init__(self, job: Job, destination: Destination, *, prints_output: bool) -> None:
         self.job = job
         self.path = f"/v1/pools/{job.number}"
+        self._destination = destination
         self._prints_output = prints_output
         self._cursors: Json = {}
         self._warnings: set[str] = set()
@@ -91,8 +93,11 @@ class Reader:
     def cancellation(self) -> JobFailed:
         return JobFailed(CANCELLED, f"{self.job.name} was cancelled")
 
-    def load(self, outcome: Json, subject: str) -> tuple[Outcome, int]:
-        """Also returns its size. `subject` names the call. Other errors than the two above are of this machine."""
+    def load(self, outcome: Json, subject: str, submitted_ns: int) -> tuple[Outcome, int]:
+        """Also writes the call's files, and returns its size.
+
+        `subject` names the call. Other errors than the two above are of this machine.
+        """
         if outcome["ending"] == "cancelled":
             return ([], self.cancellation()), 0
         if outcome["ending"] == "failed":
@@ -100,7 +105,7 @@ class Reader:
                 raise ObjectLost(f"the store has lost an argument of {subject}")
             return ([], self._failure(outcome["failure"], subject)), 0
         if not outcome.get("objects"):
-            return _unpickle(io.BytesIO(base64.b64decode(outcome["data"]))), len(outcome["data"])
+            return self._unpack(io.BytesIO(base64.b64decode(outcome["data"])), submitted_ns), len(outcome["data"])
         with tempfile.TemporaryFile() as file:
             query = {"uri": outcome["objects"][0]}
             try:
@@ -115,7 +120,16 @@ class Reader:
                     raise QueueReplaced(f"the result of {subject} was lost with an allocator") from None
                 return ([], HeadroomError(f"the result of {subject} is lost: {error}")), 0
             size = file.tell()
-            return _unpickle(file), size
+            file.seek(0)
+            return self._unpack(file, submitted_ns), size
+
+    def _unpack(self, file: IO[bytes], submitted_ns: int) -> Outcome:
+        problem = self._destination.receive(file, submitted_ns)
+        values, error = _unpickle(file)
+        if problem is None:
+            return values, error
+        problem.__context__ = error
+        return [], problem
 
     def _failure(self, failure: Json, subject: str) -> JobFailed:
         if known := self._start_failures.get(failure["message"] + failure["start_id"]):
@@ -138,8 +152,9 @@ class Reader:
 
 def _unpickle(file: IO[bytes]) -> Outcome:
     values: list[Any] = []
+    start = file.tell()
     end = file.seek(0, io.SEEK_END)
-    file.seek(0)
+    file.seek(start)
     while file.tell() < end:
         try:
             text, value = ResultUnpickler(file).load()

@@ -11,6 +11,7 @@ import base64
 import enum
 import errno
 import io
+import json
 import os
 import signal
 import socket
@@ -29,9 +30,12 @@ from typing import IO, NoReturn, TypeVar
 
 from . import _sign_in
 from ._child import SIGKILL, Child, MemoryKills
-from ._errors import ApiError, Unreachable, is_disk_full
+from ._errors import ApiError, HeadroomError, Unreachable, is_disk_full
+from ._file_changes import Manifest
 from ._frames import Kind
 from ._http import Json, Transport
+from ._processes import Process, adopt_orphans, reap_orphans
+from ._sandbox import Sandbox, separate_home
 
 T = TypeVar("T")
 
@@ -55,6 +59,8 @@ INTERRUPTION_PAUSE_S = 3
 MAX_POLL_S = 2.0
 MAX_MESSAGE_CHARS = 200
 MAX_NAMED_REQUIREMENTS = 5
+# After so many calls that have changed files, a worker leaves, and another one starts.
+MAX_WRITING_CALLS = 100_000
 # As in the queue, crates/jobs/src/calls.rs.
 WORKER_ERROR = 75
 TIMED_OUT = 124
@@ -80,7 +86,8 @@ class Result:
     data: bytes | IO[bytes] = b""
     since: float = field(default_factory=time.monotonic)
     next_upload: float = 0
-    stops_worker: bool = False
+    worker_exit_code: int | None = None
+    """The worker takes no further call, and exits with this."""
 
 
 def failed(call_id: int, message: str, exit_code: int) -> Result:
@@ -91,7 +98,8 @@ def failed(call_id: int, message: str, exit_code: int) -> Result:
 def interrupted(call_id: int, cause: Interruption, message: str) -> Result:
     result = failed(call_id, message, INTERRUPTED)
     result.outcome["failure"]["interruption"] = cause.value
-    result.stops_worker = cause in (Interruption.WORKER_ERROR, Interruption.DISK_FULL)
+    if cause in (Interruption.WORKER_ERROR, Interruption.DISK_FULL):
+        result.worker_exit_code = WORKER_ERROR
     print(f"a call is interrupted: {message}", file=sys.stderr, flush=True)
     return result
 
@@ -113,6 +121,11 @@ class Relay:
         self._objects: dict[str, IO[bytes]] = {}
         self._memory_kills = MemoryKills()
         self._child: Child | None = None
+        self._sandbox: Sandbox
+        # The calls whose changes the sandbox has.
+        self._writing_calls: set[int] = set()
+        # The sandbox has changes that never reach the caller, on which no call may build.
+        self._needs_new_sandbox = False
         # This guards the rest, which both threads use.
         self._changed = threading.Condition()
         self._waiting: deque[Json] = deque()
@@ -239,6 +252,9 @@ class Relay:
 
     def _run_calls(self) -> None:
         try:
+            adopt_orphans()
+            separate_home()
+            self._sandbox = Sandbox(self._settings["folder"])
             while self._exit_code is None:
                 self._run_batch()
             return
@@ -275,8 +291,11 @@ class Relay:
                 if result:
                     self._results[call["id"]] = result
                 self._running = None
-                if result and result.stops_worker:
-                    self._exit_code = WORKER_ERROR
+                if result and result.worker_exit_code is not None:
+                    self._exit_code = result.worker_exit_code
+                elif self._needs_new_sandbox:
+                    self._exit_code = 0
+                if self._exit_code is not None:
                     self._waiting.clear()
                 if not self._waiting:
                     self._max_calls = max(min(int(BATCH_S * count / (time.monotonic() - began)), 4 * count), 1)
@@ -294,7 +313,11 @@ class Relay:
             return call
 
     def _run_call(self, call: Json) -> Result | None:
-        """`None`: it was cancelled."""
+        """`None`: it was cancelled, or is left to another worker."""
+        if call["id"] in self._writing_calls:
+            # Its result was lost, and it would find its own files.
+            self._needs_new_sandbox = True
+            return None
         try:
             self._child = self._child or Child(self._command, self._say)
             return self._follow_call(self._child, call)
@@ -303,7 +326,7 @@ class Relay:
             self._kill_child()
             return interrupted(call["id"], cause, f"its worker on {socket.gethostname()} cannot go on: {error}")
         except ApiError as error:
-            self._kill_child()
+            self._abandon_call()
             message = f"its worker cannot get an argument: {error}"
             if error.status == HTTPStatus.GONE:
                 return interrupted(call["id"], Interruption.ARGUMENT_LOST, message)
@@ -315,6 +338,8 @@ class Relay:
         limit_s, _, data = call["data"].partition(" ")
         child.send(Kind.CALL, base64.b64decode(data))
         used_s = 0.0
+        accesses: dict[str, int] = {}
+        has_children = False
         while not self._is_cancelled and used_s < float(limit_s):
             polled = time.monotonic()
             kind, answer = child.receive(FLUSH_S) or (None, b"")
@@ -323,16 +348,66 @@ class Relay:
                 continue
             if kind == Kind.NEED and isinstance(answer, bytes):
                 child.send(Kind.PATH, self._provide(answer.decode(), call["objects"]))
-            elif self._memory_kills.has_new():
-                self._kill_child()
-                raise _MemoryKill
-            elif kind == Kind.RAISED_ON_FULL_DISK:
-                raise OSError(errno.ENOSPC, "the call has raised an exception while the node's disk was full")
+            elif kind == Kind.FILE_ACCESSES:
+                accesses = json.loads(_whole(answer))
+            elif kind == Kind.HAS_CHILDREN:
+                has_children = True
             else:
-                ending = "returned" if kind == Kind.RETURNED else "raised"
-                return Result({"id": call["id"], "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}, answer)
-        self._kill_child()
+                leftovers = child.await_leftovers() if has_children or reap_orphans() else []
+                if self._memory_kills.has_new():
+                    self._kill_child()
+                    raise _MemoryKill
+                if kind == Kind.RAISED_ON_FULL_DISK:
+                    raise OSError(errno.ENOSPC, "the call has raised an exception while the node's disk was full")
+                return self._finish_call(call["id"], kind, answer, accesses, leftovers)
+        self._abandon_call()
         return None if self._is_cancelled else failed(call["id"], f"it has exceeded its {limit_s} s", TIMED_OUT)
+
+    def _finish_call(
+        self, call_id: int, kind: Kind, values: bytes | IO[bytes], accesses: dict[str, int], leftovers: list[Process]
+    ) -> Result:
+        unfinished = self._kill_leftovers(leftovers)
+        ending = "returned" if kind == Kind.RETURNED else "raised"
+        outcome = {"id": call_id, "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}
+        try:
+            changes = self._sandbox.take_changes()
+            if not changes:
+                return Result(outcome, values)
+            if path := next((it.path for it in changes if it.path in unfinished), None):
+                raise HeadroomError(
+                    f"the call has returned while `{unfinished[path]}` was still writing {path}; "
+                    "wait for that process in the call, or stop it there"
+                )
+            self._writing_calls.add(call_id)
+            # The queue drops the outcome of a call that it retries.
+            self._needs_new_sandbox = kind == Kind.RAISED_TO_RETRY or len(self._writing_calls) >= MAX_WRITING_CALLS
+            return Result(outcome, self._sandbox.pack(changes, accesses, values))
+        except (PermissionError, FileNotFoundError) as error:
+            problem = f"a file of the call cannot be sent to the caller: {error}; leave it readable, or remove it"
+        except HeadroomError as error:
+            problem = str(error)
+        self._needs_new_sandbox = True
+        refusal = io.BytesIO()
+        Manifest([], problem).write(refusal)
+        return Result({"id": call_id, "ending": "raised", "may_retry": False}, refusal.getvalue())
+
+    def _kill_leftovers(self, leftovers: list[Process]) -> dict[str, str]:
+        """Returns the files that they were writing, with their commands."""
+        if not leftovers:
+            return {}
+        unfinished = {path: it.command[:MAX_MESSAGE_CHARS] for it in leftovers for path in it.written_files()}
+        command = leftovers[0].command[:MAX_MESSAGE_CHARS]
+        self._say("warning", f"a call has left `{command}` running, which was killed; wait for it in the call")
+        # A module may have kept a handle of one for later calls.
+        self._kill_child()
+        return unfinished
+
+    def _abandon_call(self) -> None:
+        self._kill_child()
+        try:
+            self._needs_new_sandbox = bool(self._sandbox.take_changes())
+        except OSError:
+            self._needs_new_sandbox = True
 
     def _kill_child(self) -> None:
         if self._child:
@@ -361,6 +436,14 @@ class Relay:
                 self._objects.pop(sha256).close()
             else:
                 kept_bytes += file.tell()
+
+
+def _whole(message: bytes | IO[bytes]) -> bytes:
+    if isinstance(message, bytes):
+        return message
+    with message:
+        message.seek(0)
+        return message.read()
 
 
 def _check_packages(requirements: Path) -> None:

@@ -11,11 +11,13 @@ import sys
 import traceback
 from contextlib import suppress
 from pkgutil import get_data
-from typing import IO
+from typing import IO, Any
 
 import cloudpickle
 
+from . import _file_access, _left_out
 from ._errors import HeadroomError, is_disk_full
+from ._file_access import FileAccesses
 from ._frames import Kind, read_exactly, read_header, write_frame
 from ._left_out import LeftOutFiles
 from ._pickling import WorkerFiles, unpack
@@ -55,7 +57,9 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
     own_pid = os.getpid()
     faulthandler.enable()
     left_out = json.loads(get_data("headroom_cluster", LEFT_OUT_FILE) or b"")
-    LeftOutFiles(WorkerFiles.sandbox, left_out).guard_this_process()
+    accesses = FileAccesses(WorkerFiles.sandbox)
+    accesses.watch_existence_checks()
+    _audit(LeftOutFiles(WorkerFiles.sandbox, left_out), accesses)
     while True:
         _, data = read()
         sys.argv = [""]
@@ -71,8 +75,36 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
         for stream in (sys.stdout, sys.stderr):
             with suppress(Exception):
                 stream.flush()
+        if written := accesses.take():
+            write_frame(answers, Kind.FILE_ACCESSES, json.dumps(written).encode())
+        if _has_children():
+            write_frame(answers, Kind.HAS_CHILDREN, b"")
         write_frame(answers, kind, result.getbuffer())
         del result
+
+
+def _has_children() -> bool:
+    """The relay would need longer to find that out than an empty call takes."""
+    if sys.platform == "linux":
+        with suppress(ChildProcessError):
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            return True
+    return False
+
+
+def _audit(left_out: LeftOutFiles, accesses: FileAccesses) -> None:
+    """One hook serves both, since each hook slows every audited operation."""
+    events = _left_out.EVENTS | _file_access.EVENTS
+
+    def on_event(event: str, arguments: tuple[Any, ...]) -> None:
+        if event not in events:
+            return
+        if event in _left_out.EVENTS:
+            left_out.check(event, arguments, sys._getframe().f_back)
+        else:
+            accesses.on_event(event, arguments)
+
+    sys.addaudithook(on_event)
 
 
 def _call(data: bytes, result: IO[bytes]) -> Kind:

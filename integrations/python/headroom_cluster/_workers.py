@@ -14,6 +14,7 @@ from pathlib import Path
 import cloudpickle
 
 from ._client import Client, Pool
+from ._destination import Destination
 from ._errors import ApiError, HeadroomError
 from ._inputs import Inputs
 from ._job import Job
@@ -80,6 +81,12 @@ class Workers:
             if options.directory is not None:
                 options = dataclasses.replace(options, requirements=requirements_in(Path(options.directory)))
         return Inputs(self._client._transport, options)
+
+    @cached_property
+    def destination(self) -> Destination:
+        """Where the files of the calls go."""
+        root = self.inputs.directory or Path.cwd().resolve()
+        return Destination(root, root / self._folder, self.inputs.stamps)
 
     @cached_property
     def _unsent_paths(self) -> list[str]:

@@ -95,6 +95,15 @@ fn the_executor_passes_its_tests() {
     assert_eq!(done.code, 0, "{}", done.err);
 }
 
+#[test]
+#[ignore = "cargo xtask test python"]
+fn the_files_that_calls_write_reach_the_laptop() {
+    let cluster = start();
+    let done = cluster.laptop.shell("ann").spawn("python /mnt/tests/python/call_files.py -v");
+    let done = done.done_within(3 * LONG);
+    assert_eq!(done.code, 0, "{}", done.err);
+}
+
 /// The calls take until a file on the nodes is there.
 const SLOW_MAP: &str = "
 import os, time, headroom_cluster

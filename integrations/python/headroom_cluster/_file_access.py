@@ -1,0 +1,111 @@
+"""Tells a call that replaces a file from one that builds on its content, which the file itself does not show.
+
+Of several calls that replace a file, the last one wins, as on one machine. Any other call needs the caller's version.
+"""
+
+import functools
+import genericpath
+import os
+import pathlib
+import re
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import HeadroomError
+from ._file_changes import Access
+
+EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename"))
+# A further file counts as modified.
+MAX_NOTED_FILES = 200_000
+LOG_FILE = re.compile(r"std(out|err)(\.\d+)?")
+
+
+def is_headrooms(path: str) -> bool:
+    """`path` is relative to the sandbox."""
+    return bool(LOG_FILE.fullmatch(path)) or "/.headroom-" in f"/{path}"
+
+
+class FileAccesses:
+    """It sees what Python code does in this process."""
+
+    def __init__(self, sandbox: str) -> None:
+        self._prefix = sandbox + "/"
+        self._seen: set[str] = set()
+        self._written: dict[str, Access] = {}
+
+    def take(self) -> dict[str, Access]:
+        """The files that were written since the last time, by their paths in the sandbox."""
+        written = self._written
+        self._written = {}
+        self._seen = set()
+        return written
+
+    def on_event(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "open":
+            path, _, flags = arguments
+            if not flags & (os.O_WRONLY | os.O_RDWR):
+                self._note_read(path)
+            else:
+                self._note_write(path, is_whole=bool(flags & os.O_TRUNC))
+        elif event == "os.rename":
+            self._note_read(arguments[0])
+            self._note_write(arguments[1], is_whole=True)
+        elif event == "os.mkdir":
+            self._check_writable(arguments[0])
+        elif arguments[1] in (None, -1):
+            self._note_write(arguments[0], is_whole=True)
+
+    def watch_existence_checks(self) -> None:
+        """They have no audit event. A call that misses a file often starts a new one, where it would have added."""
+        for name in ("exists", "isfile"):
+            check = self._noting(getattr(os.path, name))
+            for module in (genericpath, os.path):
+                setattr(module, name, check)
+        for name in ("exists", "is_file"):
+            setattr(pathlib.Path, name, self._noting(getattr(pathlib.Path, name)))
+
+    def _noting(self, check: Callable[..., bool]) -> Callable[..., bool]:
+        @functools.wraps(check)
+        def noting_check(path: object, **named: object) -> bool:
+            exists = check(path, **named)
+            if not exists:
+                self._note_read(path)
+            return exists
+
+        return noting_check
+
+    def _note_read(self, path: object) -> None:
+        if (name := self._name_of(path)) and len(self._seen) < MAX_NOTED_FILES:
+            self._seen.add(name)
+
+    def _note_write(self, path: object, *, is_whole: bool) -> None:
+        name = self._check_writable(path)
+        if not name or name in self._written or len(self._written) >= MAX_NOTED_FILES:
+            return
+        if not is_whole:
+            self._written[name] = Access.MODIFIED
+        elif name in self._seen or len(self._seen) >= MAX_NOTED_FILES:
+            self._written[name] = Access.REWRITTEN
+        else:
+            self._written[name] = Access.REPLACED
+
+    def _check_writable(self, path: Any) -> str | None:  # noqa: ANN401
+        name = self._name_of(path)
+        if name and LOG_FILE.fullmatch(name):
+            raise HeadroomError(f"the call writes to {name}, which is the name of its worker's log; use another name")
+        if name == "" and not os.path.isabs(path) and self._name_of(".") != "":
+            raise HeadroomError(
+                f"the call writes to {os.fsdecode(path)}, which is outside of the folder whose files reach the caller; "
+                "use a path below the working directory"
+            )
+        return name
+
+    def _name_of(self, path: Any) -> str | None:  # noqa: ANN401
+        """Empty for a path outside of the sandbox. `None`: it is no path, which the function reports itself."""
+        try:
+            whole = os.path.abspath(os.fsdecode(path))
+        except (OSError, TypeError):
+            return None
+        if whole + "/" == self._prefix:
+            return "."
+        return whole.removeprefix(self._prefix) if whole.startswith(self._prefix) else ""

@@ -1,0 +1,10 @@
+"""The calls of Linux that a worker needs and Python lacks."""
+
+
+def call_libc(name: str, *arguments: int | bytes) -> int:
+    """Returns -1 if the call fails, and in a Python that was built without `ctypes`."""
+    try:
+        import ctypes
+    except ImportError:
+        return -1
+    return int(getattr(ctypes.pythonapi, name)(*arguments))
