@@ -278,6 +278,13 @@ class Failures(unittest.TestCase):
             pipeline = executor.submit(os.system, "perl -e '$x = 1; $x x= 500 << 20' | wc -l")
             self.assertRaisesRegex(JobFailed, "ran out of memory", pipeline.result)
 
+    def test_a_peak_above_the_size_of_the_options_is_explained(self) -> None:
+        command = ["python3", "-c", "b'a' * 300_000_000"]
+        with Executor(Options(memory_mib=128), max_workers=1) as executor:
+            first, second = (str(executor.submit(subprocess.run, command).exception()) for _ in range(2))
+        self.assertIn("\nAsk for more with Options(memory_mib=...).\n", first)
+        self.assertIn("had a limit of 256 MiB: it had run out of 128 MiB before", second)
+
     def test_a_process_that_a_call_has_left_fails_no_later_call(self) -> None:
         # It needs too much memory as soon as the next call has begun.
         wait_and_grow = f"while [ ! -e ~/next ]; do sleep 0.1; done; python3 -c 'b\"a\" * {500 << 20}'"

@@ -141,6 +141,8 @@ class Reader:
         if failure["start_id"]:
             query = {"task": failure["task_id"], "start_id": failure["start_id"], "file": "stderr"}
             with suppress(HeadroomError):
+                message += self._memory_advice(failure)
+            with suppress(HeadroomError):
                 message += "\n" + self.job._read_log(query)[-MAX_QUOTED_CHARS:]
         if failure["is_of_start"] and failure["exit_code"] == USAGE_ERROR:
             message += "\nIf the image has an entrypoint, set Options(no_entrypoint=True)."
@@ -148,6 +150,24 @@ class Reader:
         if failure["is_of_start"]:
             self._start_failures = {failure["message"] + failure["start_id"]: error}
         return error
+
+    def _memory_advice(self, failure: Json) -> str:
+        """Explains a peak above the size in the options."""
+        task = self.job._transport.json("GET", self.job._path, {"task": failure["task_id"]})["task"]
+        sizes_mib = []
+        for attempt in task["attempts"]:
+            if attempt.get("exit_cause") != "EXIT_CAUSE_MEMORY_LIMIT":
+                continue
+            sizes_mib.append(attempt["resources"]["memory_mib"])
+            if attempt["start_id"] == failure["start_id"]:
+                advice = "\nAsk for more with Options(memory_mib=...)."
+                if sizes_mib[-1] > sizes_mib[0]:
+                    advice += (
+                        f" This worker had a limit of {sizes_mib[-1]:g} MiB: it had run out of {sizes_mib[0]:g} MiB "
+                        "before, and gets twice as much after each such failure."
+                    )
+                return advice
+        return ""
 
 
 def _unpickle(file: IO[bytes]) -> Outcome:
