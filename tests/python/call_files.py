@@ -1,6 +1,7 @@
 """The files that the calls of an `Executor` write. `lent_servers/python_client.rs` starts the cluster."""
 
 import contextlib
+import importlib.util
 import os
 import shutil
 import subprocess
@@ -9,6 +10,7 @@ import tempfile
 import time
 import unittest
 from collections.abc import Callable
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -25,8 +27,8 @@ def write(name: str, text: str, mode: str = "w") -> str:
     return text
 
 
-def shell(line: str) -> None:
-    subprocess.run(line, shell=True, check=True)
+def shell(line: str) -> int:
+    return subprocess.check_call(line, shell=True)
 
 
 def count_up(name: str) -> None:
@@ -92,6 +94,7 @@ class CallFiles(unittest.TestCase):
         write(".netrc", "login")
         with project() as executor:
             self.assertEqual(executor.submit(use_caches).result(), "login")
+            self.assertEqual(executor.submit(lambda: list(Path().rglob("*.py"))).result(), [Path("helper.py")])
             executor.submit(bytes, 1 << 20).result()
         self.assertEqual(sorted(os.listdir()), [".netrc", "helper.py"])
 
@@ -115,8 +118,8 @@ class CallFiles(unittest.TestCase):
             "started": lambda: count_up("started"),
         }
         with project() as first, project() as second:
-            for future in [executor.submit(int) for executor in (first, second)]:
-                future.result()
+            for executor in (first, second):
+                executor.submit(int).result()
             for executor, text in ((first, "1"), (second, "2")):
                 executor.submit(write, "model", text).result()
                 executor.submit(cache).result()
@@ -133,14 +136,22 @@ class CallFiles(unittest.TestCase):
         self.assertEqual({name: files()[name] for name in expected}, expected)
 
     def test_what_only_the_caller_has_is_not_lost(self) -> None:
-        for name in ("old", "log", "edited", "removed"):
+        def replace() -> None:
+            # An import lists the working directory.
+            importlib.invalidate_caches()
+            importlib.util.find_spec("absent")
+            write("before", "new")
+
+        for name in ("before", "log", "model.pt", "edited", "removed"):
             write(name, "mine")
         with Executor(1) as executor:
-            executor.submit(write, "old", "new").result()
+            executor.submit(replace).result()
+            resumed = executor.submit(lambda: os.path.exists("model.pt") or shell("echo new > model.pt"))
+            self.assertRaisesRegex(HeadroomError, "^model.pt was not sent", resumed.result)
             self.assertRaisesRegex(HeadroomError, "^log was not sent", executor.submit(write, "log", "x", "a").result)
         with project() as executor:
             blocker = executor.submit(time.sleep, 600)
-            futures = [executor.submit(write, "edited", "x"), executor.submit(os.remove, "removed")]
+            futures: list[Future[Any]] = [executor.submit(write, "edited", "x"), executor.submit(os.remove, "removed")]
             while not blocker.running():
                 time.sleep(0.1)
             write("edited", "mine, edited")
@@ -148,7 +159,8 @@ class CallFiles(unittest.TestCase):
             blocker.cancel()
             for future in futures:
                 self.assertRaisesRegex(HeadroomError, "was edited here", future.result)
-        self.assertEqual(files(), {"old": "new", "log": "mine", "edited": "mine, edited", "removed": "mine, edited"})
+        edited = dict.fromkeys(["edited", "removed"], "mine, edited")
+        self.assertEqual(files(), {"before": "new", "log": "mine", "model.pt": "mine", **edited})
 
     def test_what_cannot_arrive_fails_its_call(self) -> None:
         outside = tempfile.mkdtemp(dir=Path.home())

@@ -8,6 +8,7 @@ import genericpath
 import os
 import pathlib
 import re
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -17,6 +18,10 @@ from ._file_changes import Access
 EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename"))
 # A further file counts as modified.
 MAX_NOTED_FILES = 200_000
+# Compiled code writes these, so no event shows that it never appends.
+ALWAYS_WRITTEN_WHOLE = re.compile(r"(^|/)catboost_info/|\.(cbm|ckpt|onnx|pt|pth|safetensors|ubj|jpg|png)$")
+# Pillow asks whether a file exists only to remove it after an error.
+IGNORED_CHECKER = "PIL.Image"
 LOG_FILE = re.compile(r"std(out|err)(\.\d+)?")
 
 
@@ -34,11 +39,14 @@ class FileAccesses:
         self._written: dict[str, Access] = {}
 
     def take(self) -> dict[str, Access]:
-        """The files that were written since the last time, by their paths in the sandbox."""
+        """The files that may have been written since the last time, by their paths in the sandbox."""
         written = self._written
+        seen = self._seen
         self._written = {}
         self._seen = set()
-        return written
+        # Such as a checkpoint from which the call would have gone on.
+        looked_for = dict.fromkeys(filter(ALWAYS_WRITTEN_WHOLE.search, list(seen)), Access.REWRITTEN)
+        return looked_for | written
 
     def on_event(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event == "open":
@@ -68,7 +76,7 @@ class FileAccesses:
         @functools.wraps(check)
         def noting_check(path: object, **named: object) -> bool:
             exists = check(path, **named)
-            if not exists:
+            if not exists and sys._getframe(1).f_globals.get("__name__") != IGNORED_CHECKER:
                 self._note_read(path)
             return exists
 

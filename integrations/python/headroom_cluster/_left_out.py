@@ -100,7 +100,8 @@ def _search_of(event: str, arguments: tuple[Any, ...]) -> _Search | None:
 def _missing(node: _Node, path: str, pattern: Sequence[str]) -> Iterator[str]:
     """The paths that were left out, and that the pattern would match or look into."""
     # An upload or a call may have made it, and a link may lead to a shared file system.
-    if node.is_left_out and (node.is_folder or not pattern) and not os.path.exists(path):
+    # `os.path.exists` would count as the call's own look at the file.
+    if node.is_left_out and (node.is_folder or not pattern) and not os.access(path, os.F_OK):
         yield path
     if not pattern:
         return

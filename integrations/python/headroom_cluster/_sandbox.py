@@ -1,11 +1,9 @@
 """A worker's view of its sandbox, from which it tells what each call has changed there."""
 
-import fnmatch
 import io
 import math
 import os
 import posixpath
-import re
 import shutil
 import stat
 import sys
@@ -19,7 +17,7 @@ from pathlib import Path
 from typing import IO
 
 from ._errors import HeadroomError
-from ._file_access import is_headrooms
+from ._file_access import ALWAYS_WRITTEN_WHOLE, is_headrooms
 from ._file_changes import SENT_VERSION, Access, Action, Change, Manifest, Stamp, copy_content, stamp_of
 from ._inotify import FolderWatch
 from ._pickling import MAX_INLINE_BYTES
@@ -30,13 +28,6 @@ HOME_FOLDER = ".headroom-home"
 # The times of files come from a clock that advances in steps of at most this length.
 FILE_CLOCK_STEP_S = 0.01
 CLOCK_REALTIME_COARSE = 5
-# Compiled code writes these, so the runner does not see that it always writes the whole file.
-ALWAYS_REPLACED = (
-    "*/catboost_info/*",
-    *("*.cbm", "*.ckpt", "*.onnx", "*.pt", "*.pth", "*.safetensors", "*.ubj"),
-    *("*.feather", "*.jpg", "*.parquet", "*.png"),
-)
-ALWAYS_REPLACED_REGEX = re.compile("|".join(map(fnmatch.translate, ALWAYS_REPLACED)))
 ELSEWHERE = "write what the caller does not need to a folder from `tempfile`"
 
 
@@ -57,9 +48,9 @@ def separate_home() -> None:
     home = Path(os.environ.get("HOME", "/"))
     if home.resolve() != Path.cwd():
         return
-    names = os.listdir()
+    # An upload such as `.netrc` may be meant for the home. A search for other files must not find them twice.
+    names = [name for name in os.listdir() if name.startswith(".") and not is_headrooms(name)]
     os.mkdir(HOME_FOLDER)
-    # An upload such as `.netrc` may be meant for the home.
     for name in names:
         os.symlink(f"../{name}", f"{HOME_FOLDER}/{name}")
     os.environ["HOME"] = str(home / HOME_FOLDER)
@@ -117,8 +108,8 @@ class Sandbox:
 
     def _for_caller(self, change: Change, accesses: Mapping[str, int]) -> Change:
         access = Access(accesses.get(change.path, Access.MODIFIED))
-        is_always_replaced = change.path not in accesses and ALWAYS_REPLACED_REGEX.match(f"/{change.path}")
-        if is_always_replaced or change.action == Action.LINK:
+        is_whole = change.path not in accesses and ALWAYS_WRITTEN_WHOLE.search(change.path)
+        if is_whole or change.action == Action.LINK:
             access = Access.REPLACED
         target = self._relative_target(change) if change.action == Action.LINK else ""
         path = posixpath.relpath(f"/{change.path}", f"/{self._start_folder}")
