@@ -9,7 +9,8 @@ use headroom_allocator_core::time_use::TimeUse;
 use serde::{Deserialize, Serialize};
 
 /// The signal that cannot be caught.
-const SIGKILL: i32 = 9;
+pub(crate) const SIGKILL: i32 = 9;
+pub(crate) const SIGTERM: i32 = 15;
 /// As a shell passes on the end of its child.
 const SIGKILL_IN_SHELL: i32 = 128 + SIGKILL;
 

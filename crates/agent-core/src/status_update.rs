@@ -1,7 +1,7 @@
 //! A task status update, as the agent stores it.
 
 use crate::{
-    exit::{Exit, FinalUsage, Observed, Outcome},
+    exit::{self, Exit, FinalUsage, Observed, Outcome},
     failure::FailureCause,
     termination::EndCause,
 };
@@ -289,8 +289,7 @@ impl StatusUpdate {
             }
             Outcome::Unseen(reason) => Self::lost(reason),
             Outcome::NotStarted(reason) => {
-                Self::failed(Reason::LaunchFailed, format!("it could not be started: {reason}"))
-                    .with_cause(exit.start_failure)
+                Self::failed(Reason::LaunchFailed, reason).with_cause(exit.start_failure)
             }
             _ if exit.is_out_of_memory() => {
                 let message = "the kernel killed it for passing its memory limit";
@@ -324,6 +323,8 @@ impl StatusUpdate {
             "it was killed at once"
         } else if exit.forced {
             "it did not exit within its grace period and got SIGKILL"
+        } else if kill.is_some_and(|kill| kill.warned_until_unix_ms.is_some()) {
+            after_warning(&exit.outcome)
         } else {
             ""
         };
@@ -420,6 +421,19 @@ fn signal_name(signal: i32) -> String {
     let at = usize::try_from(signal).ok().and_then(|signal| signal.checked_sub(1));
     let name = at.and_then(|at| NAMES.get(at));
     name.map_or_else(|| signal.to_string(), |name| (*name).to_owned())
+}
+
+/// How a task has answered the signal that announces its kill.
+const fn after_warning(outcome: &Outcome) -> &'static str {
+    match outcome {
+        Outcome::Exited(0) => {
+            "it exited with 0 after its warning signal, so it may have stopped early"
+        }
+        Outcome::Signaled(signal) if !matches!(*signal, exit::SIGKILL | exit::SIGTERM) => {
+            "its main process has not handled its warning signal, and has died of it"
+        }
+        _ => "",
+    }
 }
 
 fn peak(exit: &Exit) -> String {

@@ -23,12 +23,19 @@ pub enum EndCause {
 pub struct Ending {
     /// The end of the grace period. `None`: nobody has asked for the end.
     deadline: Option<Time>,
+    /// No grace period lasts beyond the task's time limit.
+    time_limit: Option<Time>,
     is_over: bool,
     is_forced: bool,
     cause: Option<EndCause>,
 }
 
 impl Ending {
+    /// The task has started now, and may run for at most this long.
+    pub fn note_start(&mut self, now: Time, max_completion_ms: Option<u64>) {
+        self.time_limit = max_completion_ms.map(|ms| now + Duration::from_millis(ms));
+    }
+
     /// Requests the end, for the supervisor's own `cause` or for the agent. Returns whether this is the
     /// first request: the processes must be asked to end. A later one can only shorten the grace period.
     pub fn request(&mut self, now: Time, grace: Duration, cause: Option<EndCause>) -> bool {
@@ -38,7 +45,7 @@ impl Ending {
         }
         // A task that ran for too long gets no more time.
         let grace = if cause == Some(EndCause::Overdue) { Duration::ZERO } else { grace };
-        let deadline = now + grace;
+        let deadline = self.time_limit.into_iter().fold(now + grace, Time::min);
         self.deadline = Some(self.deadline.map_or(deadline, |earlier| earlier.min(deadline)));
         is_first
     }
@@ -99,6 +106,14 @@ mod tests {
         ending.force(true);
         assert_eq!((ending.deadline(), ending.is_forced()), (None, true));
         assert_eq!(ending.cause(), Some(EndCause::Unhealthy));
+    }
+
+    #[test]
+    fn a_grace_period_ends_at_the_time_limit() {
+        let mut ending = Ending::default();
+        ending.note_start(Time::ZERO + SECOND, Some(4_000));
+        ending.request(Time::ZERO + SECOND * 2, SECOND * 60, None);
+        assert_eq!(ending.deadline(), Some(Time::ZERO + SECOND * 5));
     }
 
     #[test]

@@ -75,7 +75,9 @@ impl SupervisorSpec {
         if !one.argv.is_empty() {
             spec.command = Command::Argv(one.argv.clone());
         }
-        if let Some(job) = spec.job.as_mut().filter(|_| !one.required_outputs.is_empty()) {
+        if let Some(job) = &mut spec.job
+            && !one.required_outputs.is_empty()
+        {
             job.required_outputs.clone_from(&one.required_outputs);
         }
         own.sandbox = layout.sandbox(spec);

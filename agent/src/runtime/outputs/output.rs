@@ -307,7 +307,10 @@ impl Files {
         let is_copied = self.shown.take().is_some_and(|shown| shown.is_whole());
         self.kept_later.take_if(|_| is_copied);
         self.keep();
-        let Some(kept) = self.kept.take().filter(|_| is_copied) else { return };
+        let Some(kept) = self.kept.take() else { return };
+        if !is_copied {
+            return;
+        }
         if self.cut == 0 {
             kept.remove();
         } else if self.save(true).is_ok() {

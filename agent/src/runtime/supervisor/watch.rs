@@ -42,7 +42,7 @@ use super::{
 use crate::cgroup::Class;
 use crate::runtime::caches::HeldImage;
 use crate::runtime::containers::{
-    PythonEnvironment, SupervisorSpec, batch::shares_container, docker,
+    Command, PythonEnvironment, SupervisorSpec, batch::shares_container, docker,
 };
 use crate::runtime::outputs::Outputs;
 use crate::sandbox::spare::Spare;
@@ -253,7 +253,8 @@ impl Watch {
         // The paths in its errors are those of its image.
         if self.launch.spec.image.is_some() {
             if let Some(Outcome::NotStarted(reason)) = &mut self.outcome
-                && reason.contains("/proc/self/exe")
+                && self.shell_code.is_some()
+                && matches!(&self.launch.spec.command, Command::Argv(argv) if argv.first().is_some_and(|program| program == "/proc/self/exe"))
             {
                 reason.push_str(
                     "; the image of a Slurm or Spark job needs glibc, as Debian's and Ubuntu's have it",
@@ -366,13 +367,21 @@ impl Watch {
                 self.next_hours_check = Some(Instant::now() + enforce_hours_end(&self.dir));
             }
             self.take_signals();
-            if let Some(fence) = self.fence.as_mut().filter(|_| self.has_executed) {
+            if self.has_executed
+                && let Some(fence) = &mut self.fence
+            {
                 fence.poll(&self.members);
             }
             self.release_pmi_server();
             self.monitor();
             self.end_batch_time();
             self.enforce_deadline();
+        }
+        // The child may have written its message and exited between the last poll and its reaping.
+        if let Some(pipe) = failure
+            && poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
+        {
+            self.read_failure(pipe);
         }
     }
 
@@ -418,7 +427,7 @@ impl Watch {
         let kill = kill.and_then(|pause| present.checked_add(pause));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
-        let fence = self.fence.as_ref().filter(|_| self.has_executed);
+        let fence = if self.has_executed { self.fence.as_ref() } else { None };
         let fence = fence.and_then(|fence| present.checked_add(fence.until_next_poll()));
         let Some(next) = [
             kill,
@@ -483,7 +492,9 @@ impl Watch {
         }
         if self.outcome.is_none() && !self.fetching {
             self.has_executed = true;
-            let most = self.launch.spec.monitoring.max_completion_ms.map(Duration::from_millis);
+            let most_ms = self.launch.spec.monitoring.max_completion_ms;
+            self.ending.note_start(now(), most_ms);
+            let most = most_ms.map(Duration::from_millis);
             self.overdue = most.and_then(|most| Instant::now().checked_add(most));
             self.checks = Checks::new(&self.dir, &self.launch);
         }

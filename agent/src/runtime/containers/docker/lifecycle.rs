@@ -135,6 +135,7 @@ impl Life {
     async fn follow(&mut self, running: Running) -> End {
         let Running { daemon, mut copy, main, duty } = running;
         let aborts = self.aborts.as_ref().and_then(Aborts::try_clone);
+        self.ending.note_start(now(), self.container.launch.spec.monitoring.max_completion_ms);
         self.duty = Some(Box::pin(done_or_aborted(duty, aborts)));
         let name = self.container.name().to_owned();
         if let Some(main) = &main {
