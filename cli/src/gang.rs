@@ -30,7 +30,7 @@ pub(crate) struct GangArgs {
     /// Use only nodes with the same value of this attribute, such as rack
     #[arg(long, value_name = "ATTRIBUTE")]
     within: Option<String>,
-    /// Restart the whole gang up to N times after a task has failed or was lost
+    /// Restart the whole gang up to N times after a task has failed; lost and drained nodes do not count
     #[arg(long, visible_alias = "retries", value_name = "N", default_value_t = 0)]
     max_restarts: u32,
     /// Write a `hostfile` into each task's sandbox, for Open MPI and DeepSpeed

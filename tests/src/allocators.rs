@@ -257,7 +257,7 @@ impl Allocators {
     /// Starts the task `one`, which runs until [`Self::end_waiting_task`].
     #[must_use]
     pub fn start_waiting_task(&self) -> Started {
-        let run = self.run(&["--name", "one", "--", "sh", "-c", WAITS]);
+        let run = self.run(&["--no-requeue", "--name", "one", "--", "sh", "-c", WAITS]);
         wait_until("the task is ready", || run.out().contains("ready"));
         run
     }

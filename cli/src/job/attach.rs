@@ -4,6 +4,7 @@
 mod attempts;
 mod follow;
 mod repeated_output;
+mod shared_output;
 mod signal_forwarding;
 
 use std::future::pending;

@@ -99,6 +99,8 @@ impl Plan {
         plan.policy.checkpoint =
             args.checkpoint.clone().map(|directory| Checkpointing { directory, interval_ms });
         plan.task.warning = args.signal;
+        // What a user has typed cannot be repeated.
+        plan.policy.no_requeue |= args.streams.are_wanted();
         plan.policy.no_requeue &= args.task.no_requeue || !args.starts_again();
         plan.is_repeated = args.runs_many_times() || args.starts_again();
         plan.streams = args.streams.are_wanted().then_some(args.streams);
@@ -224,7 +226,7 @@ impl Plan {
             framework,
             job: Job { lease_ms: lease.map(duration::millis), ..Job::default() },
             policy: JobTask {
-                no_requeue: args.no_requeue || lease.is_some(),
+                no_requeue: args.no_requeue || mode == Mode::Detached,
                 has_default_memory: args.memory.is_none(),
                 ..JobTask::default()
             },
@@ -424,9 +426,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_task_that_nobody_waits_for_is_requeued_unasked() {
+    fn a_task_is_requeued_unless_it_is_detached_or_interactive() {
         for (flags, no_requeue, has_lease) in [
-            (&[][..], true, true),
+            (&[][..], false, true),
+            (&["--no-requeue"], true, true),
+            (&["--interactive"], true, true),
             (&["--detach"], true, true),
             (&["--retries=1"], false, true),
             (&["--queue"], false, false),

@@ -403,6 +403,8 @@ fn run_flags(settings: &Settings) -> Vec<String> {
     }
     // An executor that outlives its Python workers reports their tasks as failed.
     flags.push("--grace=0s".to_owned());
+    // Spark replaces an executor by one with another ID.
+    flags.push("--no-requeue".to_owned());
     flags.extend(settings.decommission_signal.iter().map(|signal| format!("--signal={signal}")));
     flags
 }

@@ -44,8 +44,19 @@ fn a_switch_that_fails_does_not_kill_the_cluster() {
     let mut others = [0, 1].map(|_| Node { agent: None, workspace: Workspace::new() });
     others.iter_mut().for_each(|node| node.start(&cluster));
     wait_until("all are connected", || connected(&cluster) == 3);
-    let start =
-        |name| cluster.start(&["run", "--name", name, "--memory", "64MiB", "--", "sleep", "1000"]);
+    let start = |name| {
+        cluster.start(&[
+            "run",
+            "--no-requeue",
+            "--name",
+            name,
+            "--memory",
+            "64MiB",
+            "--",
+            "sleep",
+            "1000",
+        ])
+    };
     let mut runs = ["one", "two", "three"].map(start);
     wait_until("each has a task", || tasks(&cluster, "running") == 3);
 

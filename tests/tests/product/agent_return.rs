@@ -129,7 +129,7 @@ fn a_task_that_the_system_has_ended_is_lost() {
     }
     let settings = Settings::quick();
     let mut cluster = Cluster::start_separately(&settings);
-    let run = cluster.run_named("one", &["--", "sleep", "1000"]);
+    let run = cluster.run_named("one", &["--no-requeue", "--", "sleep", "1000"]);
     cluster.kill_agent();
     kill(supervisor(&cluster), Signal::SIGTERM).expect("asked to end");
     wait_until("the task ends", || cluster.workspace.cgroups.task_pids().is_empty());
@@ -151,7 +151,7 @@ fn tasks_end_with_an_agent_that_stops_because_its_machine_does() {
     let path = format!("{}:{path}", workspace.path().display());
     let settings = Settings::quick().variable("PATH", &path);
     let mut cluster = Cluster::start_separately(&settings);
-    let run = cluster.run_named("one", &["--", "sleep", "1000"]);
+    let run = cluster.run_named("one", &["--no-requeue", "--", "sleep", "1000"]);
     cluster.stop_agent();
     assert!(cluster.workspace.cgroups.task_pids().is_empty());
     let done = run.done();

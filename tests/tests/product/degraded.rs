@@ -125,7 +125,7 @@ fn a_full_disk_stops_new_tasks_but_not_running_ones() {
     let Some(small) = SmallDisk::mount(workspace.path().join("small"), 128) else { return };
     let cluster = Cluster::up_in(&Settings::quick(), workspace, small.path().to_owned());
     let line = "echo ready; while [ ! -e go ]; do sleep 0.1; done; exit 8";
-    let run = cluster.run_named("before", &["--", "sh", "-c", line]);
+    let run = cluster.run_named("before", &["--no-requeue", "--", "sh", "-c", line]);
     wait_until("the task is ready", || run.out().contains("ready"));
     let before = cluster.task_pids();
 

@@ -260,7 +260,8 @@ fn it_runs_on_without_its_agent_and_is_adopted() {
 fn orphans_of_ours_are_removed_at_a_restart_and_others_are_not() {
     let Some((docker, mut cluster)) = start(&[]) else { return };
     let settings = docker.settings(Settings::quick());
-    let run = cluster.run_named("lost", &["--docker", IMAGE, "--", "sleep", "1000"]);
+    let run =
+        cluster.run_named("lost", &["--no-requeue", "--docker", IMAGE, "--", "sleep", "1000"]);
     let _ = docker.run(&["create", "--name", "foreign", IMAGE, "true"]);
     let label = "headroom.agent=/somewhere/else";
     let _ = docker.run(&["create", "--name", "another", "--label", label, IMAGE, "true"]);

@@ -14,7 +14,7 @@ fn settings() -> Settings {
 
 /// Starts a lent task, and waits until it runs.
 fn lend(cluster: &Cluster, name: &str) -> Started {
-    cluster.run_named(name, &["--revocable", "--cpus", "2", "--", "sleep", "1000"])
+    cluster.run_named(name, &["--no-requeue", "--revocable", "--cpus", "2", "--", "sleep", "1000"])
 }
 
 fn lending(cluster: &Cluster, line: &[&str]) -> Json {

@@ -33,7 +33,18 @@ fn start_lent(cluster: &Cluster, half_mib: u64) -> Started {
     let memory = format!("{}MiB", 2 * half_mib + 32);
     cluster.run_named(
         "lent",
-        &["--revocable", "--cpus", "0.1", "--memory", &memory, "--", "sh", "-c", &script],
+        &[
+            "--no-requeue",
+            "--revocable",
+            "--cpus",
+            "0.1",
+            "--memory",
+            &memory,
+            "--",
+            "sh",
+            "-c",
+            &script,
+        ],
     )
 }
 

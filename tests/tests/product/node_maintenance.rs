@@ -8,7 +8,8 @@ fn a_node_is_deactivated_drained_and_reactivated() {
     let name = cluster.node()["hostname"].as_str().expect("a name").to_owned();
     // The task ignores SIGTERM, so only the end of the bounded grace period ends it.
     let deaf = "trap '' TERM; while :; do sleep 0.1; done";
-    let runs = cluster.run_named("deaf", &["--grace", "10m", "--", "sh", "-c", deaf]);
+    let runs =
+        cluster.run_named("deaf", &["--no-requeue", "--grace", "10m", "--", "sh", "-c", deaf]);
 
     let done = cluster.headroom(&["deactivate", &name]);
     assert_eq!(done.code, 0, "{done:?}");
@@ -52,7 +53,7 @@ fn a_node_marked_gone_loses_its_tasks_and_can_not_return() {
     let settings = Settings::quick();
     let mut cluster = Cluster::start_separately(&settings);
     let id = cluster.node()["agent_id"].as_str().expect("an id").to_owned();
-    let runs = cluster.run_named("t", &["--", "sleep", "1000"]);
+    let runs = cluster.run_named("t", &["--no-requeue", "--", "sleep", "1000"]);
     let done = cluster.headroom(&["gone", &id]);
     assert_eq!(done.code, 0, "{done:?}");
     cluster.wait_until_empty();
@@ -72,7 +73,7 @@ fn a_machine_goes_through_scheduled_maintenance() {
     let settings = Settings::quick();
     let cluster = Cluster::start_separately(&settings);
     let name = cluster.node()["hostname"].as_str().expect("a name").to_owned();
-    let runs = cluster.run_named("t", &["--", "sleep", "1000"]);
+    let runs = cluster.run_named("t", &["--no-requeue", "--", "sleep", "1000"]);
     let change = |line: &[&str]| cluster.headroom(&[&["maintenance"], line].concat());
     assert!(change(&[]).out.contains("no maintenance"), "{:?}", change(&[]));
     let early = change(&["down", &name]);

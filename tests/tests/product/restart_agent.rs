@@ -126,7 +126,7 @@ fn recover_kill_ends_what_runs_and_says_so() {
     }
     let settings = Settings::quick();
     let mut cluster = Cluster::start_separately(&settings);
-    let run = cluster.run_named("one", &["--", "sleep", "1000"]);
+    let run = cluster.run_named("one", &["--no-requeue", "--", "sleep", "1000"]);
     cluster.kill_agent();
     cluster.start_agent(&settings, &["--recover", "kill"]);
     let done = run.done();
@@ -174,7 +174,7 @@ fn a_stray_container_is_ended_at_the_restart() {
     }
     let settings = Settings::quick();
     let mut cluster = Cluster::start_separately(&settings);
-    let run = cluster.run_named("one", &["--", "sleep", "1000"]);
+    let run = cluster.run_named("one", &["--no-requeue", "--", "sleep", "1000"]);
     cluster.kill_agent();
     let documents = cluster.workspace.state().join("agent/meta/containers");
     fs::remove_dir_all(&documents).expect("the documents are there");

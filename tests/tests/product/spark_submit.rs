@@ -470,8 +470,11 @@ fn tasks_outlast_a_drain_and_the_allocator_and_no_executor_outlasts_its_driver()
     ann.until("rm project/go.begun");
     let driver = ann.out("headroom ps | grep -v executor | grep -o 'held.py-[0-9a-f]*' | head -1");
     cluster.nodes[0].shell("root").out(&format!("headroom kill --local=/srv/state {driver}"));
-    let done = SparkUser::finish(application);
-    assert!(done.code != 0 && done.err.contains("the owner of its node"), "{done:?}");
+    // It waits for another node, and the executors of its first attempt must not.
+    ann.until(&format!("{{ headroom why {driver} || true; }} | grep 'whose owner has killed it'"));
+    ann.until("! headroom ps | grep executor");
+    ann.out(&format!("headroom kill {driver}"));
+    assert_ne!(SparkUser::finish(application).code, 0);
     nothing_is_left(&cluster);
 }
 

@@ -11,8 +11,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::Options;
-use super::follow::{Follower, Followers};
-use super::repeated_output::Position;
+use super::follow::{Follower, Followers, Repeats};
 use crate::client::Client;
 use crate::exit;
 use crate::job::print::EventWriter;
@@ -36,8 +35,6 @@ pub(super) struct Attempts {
     /// Set for a gang.
     max_restarts: Option<u32>,
     follows_output: bool,
-    /// Where the next attempt's standard output begins. `None`: each attempt's is written whole.
-    next_position: Option<Position>,
     /// By task, the oldest first.
     seen: BTreeMap<String, Vec<Seen>>,
     restarts: u32,
@@ -53,20 +50,19 @@ pub(super) struct Attempts {
 
 impl Attempts {
     pub(super) fn new(client: &Client, events: &EventWriter, options: &Options<'_>) -> Self {
-        let is_plain = options.max_restarts.is_none() && !events.is_json();
+        let shows_attempts = events.is_json() || options.resumes || io::stdout().is_terminal();
+        let repeats = if shows_attempts { Repeats::Written } else { Repeats::Skipped };
         Self {
             client: client.clone(),
             events: events.clone(),
             max_restarts: options.max_restarts,
             follows_output: !options.detach,
-            next_position: (is_plain && !options.resumes && !io::stdout().is_terminal())
-                .then(Position::default),
             seen: BTreeMap::new(),
             restarts: 0,
             has_culprit: false,
             has_run: false,
             is_cancelled: false,
-            followers: Followers::new(),
+            followers: Followers::new(repeats),
             running: watch::Sender::default(),
         }
     }
@@ -130,7 +126,12 @@ impl Attempts {
                 || self.seen.len() < 2
                 || std::mem::replace(&mut self.has_culprit, true))
         {
-            let text = format!("rank {rank} failed{}; killing the others", ending.how());
+            let what = if attempt.verdict() == Verdict::Interrupted {
+                "was interrupted"
+            } else {
+                "failed"
+            };
+            let text = format!("rank {rank} {what}{}; killing the others", ending.how());
             self.events.say("failed", &text, json!({ "rank": rank, "exit_code": ending.code }));
         }
     }
@@ -168,12 +169,10 @@ impl Attempts {
                 (sink, Some(rank)) => sink.with_prefix(format!("[{rank}] ")),
                 (sink, None) => sink,
             };
-            let position = self.next_position.as_ref().map(Position::of_next_attempt);
-            seen.follower = Some(self.followers.add(&self.client, attempt, sink, position));
+            seen.follower = Some(self.followers.add(&self.client, attempt, sink));
         }
-        // The output of a retry follows that of the failure, as in `command || command`.
-        if attempt.verdict() == Verdict::Failed {
-            self.next_position = self.next_position.take().map(|_| Position::default());
+        if attempt.verdict() == Verdict::Failed && self.max_restarts.is_none() {
+            self.followers.note_failure();
         }
         if let Some(follower) = &seen.follower {
             if attempt.verdict() == Verdict::Succeeded {
@@ -202,6 +201,11 @@ impl Attempts {
                 fields,
             );
         }
+        if self.latest().any(|seen| seen.attempt.verdict() == Verdict::Interrupted)
+            && !self.events.is_json()
+        {
+            self.events.say("retrying", "starting again after an interruption", json!({}));
+        }
         let (tasks, mut nodes): (Vec<_>, Vec<_>) =
             new.iter().map(|it| (&it.task_id, &*it.hostname)).unzip();
         nodes.dedup();
@@ -223,6 +227,7 @@ impl Attempts {
     fn report_restarts(&mut self, restarts: u32) {
         while self.restarts < restarts {
             self.restarts += 1;
+            self.followers.note_failure();
             let text =
                 format!("starting again, {} of {}", self.restarts, self.max_restarts.unwrap_or(0));
             self.events.say("restarting", &text, json!({ "restart": self.restarts }));

@@ -1,6 +1,7 @@
 //! Copies the stdout and stderr of tasks to those of this process, until the tasks have ended and
 //! all output has arrived.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,7 @@ use headroom_proto::v1::TaskAttempt;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet, block_in_place};
 
-use super::repeated_output::Position;
+use super::shared_output::SharedOutput;
 use crate::client::Client;
 use crate::log_reader::{self, LogReader, OutputSink, POLL, Stream};
 
@@ -31,8 +32,35 @@ struct Missing {
     lost_bytes: u64,
     /// Why the rest can't be read.
     unreadable: Option<String>,
-    /// The standard output of the latest attempt, with that attempt's number.
-    latest: Option<(usize, Position)>,
+}
+
+/// What becomes of the bytes that an attempt repeats on its standard output after an interruption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Repeats {
+    Written,
+    Skipped,
+}
+
+enum Destination {
+    Own(OutputSink),
+    /// With the attempt's number.
+    Shared(SharedOutput, usize),
+}
+
+impl Destination {
+    fn write(&mut self, data: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Own(sink) => sink.write(data),
+            Self::Shared(output, attempt) => output.write(*attempt, data),
+        }
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        match self {
+            Self::Own(sink) => sink.finish(),
+            Self::Shared(..) => Ok(()),
+        }
+    }
 }
 
 /// The readers of the tasks' outputs, two for each attempt.
@@ -42,6 +70,10 @@ pub(super) struct Followers {
     /// Of the readers that are done.
     missing: Missing,
     attempts: usize,
+    repeats: Repeats,
+    /// Each task's standard output, by the task's ID and the number of failures before its attempts.
+    shared: BTreeMap<(u32, String), SharedOutput>,
+    failures: u32,
     /// The first error of a reader that can't write.
     tell: mpsc::Sender<io::Error>,
     unwritable: mpsc::Receiver<io::Error>,
@@ -83,15 +115,23 @@ impl Drop for Follower {
 }
 
 impl Followers {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(repeats: Repeats) -> Self {
         let (tell, unwritable) = mpsc::channel(1);
         Followers {
             readers: JoinSet::new(),
             missing: Missing::default(),
             attempts: 0,
+            repeats,
+            shared: BTreeMap::new(),
+            failures: 0,
             tell,
             unwritable,
         }
+    }
+
+    /// The output of a retry follows that of the failure, as in `command || command`.
+    pub(super) const fn note_failure(&mut self) {
+        self.failures += 1;
     }
 
     pub(super) fn add(
@@ -99,10 +139,8 @@ impl Followers {
         client: &Client,
         attempt: &TaskAttempt,
         sink: impl Fn(Stream) -> OutputSink,
-        position: Option<Position>,
     ) -> Follower {
         self.attempts += 1;
-        let mut position = position.map(|position| (self.attempts, position));
         while let Some(done) = self.readers.try_join_next() {
             self.missing.add(done.unwrap_or_default());
         }
@@ -110,14 +148,15 @@ impl Followers {
         let readers = [Stream::Stdout, Stream::Stderr].map(|stream| {
             let reader = LogReader::new(client, task_id, framework_id, stream.name());
             let reader = reader.of_start(start_id).waiting();
-            let position = position.take_if(|_| matches!(stream, Stream::Stdout));
-            self.readers.spawn(follow(
-                reader,
-                sink(stream),
-                position,
-                Arc::clone(&exit),
-                self.tell.clone(),
-            ))
+            let destination = match (stream, self.repeats) {
+                (Stream::Stdout, Repeats::Skipped) => {
+                    let output = self.shared.entry((self.failures, task_id.clone()));
+                    let output = output.or_insert_with(|| SharedOutput::new(sink(stream)));
+                    Destination::Shared(output.clone(), self.attempts)
+                }
+                _ => Destination::Own(sink(stream)),
+            };
+            self.readers.spawn(follow(reader, destination, Arc::clone(&exit), self.tell.clone()))
         });
         Follower { exit, readers }
     }
@@ -136,7 +175,12 @@ impl Followers {
             self.missing.add(done.unwrap_or_default());
         }
         self.unwritable.try_recv().map_or(Ok(()), Err)?;
-        Ok(std::mem::take(&mut self.missing).in_words())
+        block_in_place(|| self.shared.values().try_for_each(SharedOutput::finish))?;
+        let mut latest = self.shared.range((self.failures, String::new())..);
+        let is_mixed = latest.any(|(_, output)| output.is_mixed());
+        Ok(std::mem::take(&mut self.missing)
+            .in_words()
+            .or_else(|| is_mixed.then(|| MIXED.to_owned())))
     }
 }
 
@@ -144,28 +188,23 @@ impl Missing {
     fn add(&mut self, other: Self) {
         self.lost_bytes += other.lost_bytes;
         self.unreadable = self.unreadable.take().or(other.unreadable);
-        let both = self.latest.take().into_iter().chain(other.latest);
-        self.latest = both.max_by_key(|(attempt, _)| *attempt);
     }
 
     fn in_words(self) -> Option<String> {
         let rest =
             self.unreadable.map(|why| format!("the rest of the output cannot be read: {why}"));
-        let is_mixed = self.latest.is_some_and(|(_, position)| !position.has_written_own_output());
         rest.or_else(|| (self.lost_bytes > 0).then(|| log_reader::lost(self.lost_bytes)))
-            .or_else(|| is_mixed.then(|| MIXED.to_owned()))
     }
 }
 
 /// Copies one output to its end.
 async fn follow(
     mut reader: LogReader,
-    mut sink: OutputSink,
-    position: Option<(usize, Position)>,
+    mut destination: Destination,
     exit: Arc<Exit>,
     tell: mpsc::Sender<io::Error>,
 ) -> Missing {
-    let mut missing = Missing { latest: position, ..Missing::default() };
+    let mut missing = Missing::default();
     let mut unreadable_since = None;
     loop {
         let has_ended = exit.has_ended.load(Ordering::Relaxed);
@@ -189,11 +228,8 @@ async fn follow(
         let is_last = piece.ended || (has_ended && piece.data.is_empty());
         // A pager can block this write for hours. Other tasks must continue.
         let written = block_in_place(|| {
-            sink.write(match &mut missing.latest {
-                Some((_, position)) => position.advance(&piece.data),
-                None => &piece.data,
-            })?;
-            if is_last { sink.finish() } else { Ok(()) }
+            destination.write(&piece.data)?;
+            if is_last { destination.finish() } else { Ok(()) }
         });
         if let Err(error) = written {
             let _ = tell.try_send(error);

@@ -1,12 +1,11 @@
 //! After an interruption, the next attempt writes its standard output from the beginning. A file or pipe must get each
 //! byte once, and cannot take back what it has.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
 use crc32fast::Hasher;
 
+/// What all attempts of a task have written together.
 #[derive(Debug, Default)]
-struct Written {
+pub(super) struct Written {
     bytes: usize,
     checksum: u32,
 }
@@ -14,26 +13,14 @@ struct Written {
 /// The position of one attempt in the output that it shares with the interrupted ones before it.
 #[derive(Debug, Default)]
 pub(super) struct Position {
-    written: Arc<Mutex<Written>>,
     bytes: usize,
     hasher: Hasher,
     differs: bool,
 }
 
 impl Position {
-    /// That of the attempt which starts in place of this one.
-    pub(super) fn of_next_attempt(&self) -> Self {
-        Self { written: Arc::clone(&self.written), ..Self::default() }
-    }
-
-    fn written(&self) -> MutexGuard<'_, Written> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the attempt's next bytes, and returns those that no attempt has written yet.
-    pub(super) fn advance<'a>(&mut self, data: &'a [u8]) -> &'a [u8] {
-        let shared = Arc::clone(&self.written);
-        let mut written = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn advance<'a>(&mut self, written: &mut Written, data: &'a [u8]) -> &'a [u8] {
         let (repeated, new) = data.split_at((written.bytes - self.bytes).min(data.len()));
         self.hasher.update(repeated);
         self.bytes += repeated.len();
@@ -47,8 +34,8 @@ impl Position {
     }
 
     /// Whether what was written is exactly this attempt's output so far.
-    pub(super) fn has_written_own_output(&self) -> bool {
-        !self.differs && self.bytes == self.written().bytes
+    pub(super) const fn has_written_own_output(&self, written: &Written) -> bool {
+        !self.differs && self.bytes == written.bytes
     }
 }
 
@@ -58,13 +45,13 @@ mod tests {
 
     /// What is written of two attempts, and whether that is the second one's output.
     fn written(first: &str, second: &[&str]) -> (String, bool) {
+        let mut written = Written::default();
+        let mut all = Position::default().advance(&mut written, first.as_bytes()).to_vec();
         let mut position = Position::default();
-        let mut all = position.advance(first.as_bytes()).to_vec();
-        let mut position = position.of_next_attempt();
         for piece in second {
-            all.extend(position.advance(piece.as_bytes()));
+            all.extend(position.advance(&mut written, piece.as_bytes()));
         }
-        (String::from_utf8(all).unwrap(), position.has_written_own_output())
+        (String::from_utf8(all).unwrap(), position.has_written_own_output(&written))
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::{Counts, Job, Status, pool};
 use crate::{
     attempt::Attempt,
     context::Event,
+    spec::TaskSpec,
     task::Outcome,
     verdict::{Interruption, Verdict},
 };
@@ -111,9 +112,11 @@ impl Job {
         *self.controller =
             super::ControllerState { wake_at: self.controller.wake_at, ..Default::default() };
         // A foreground command may have passed on its user's whole environment.
-        let runs_once =
-            self.spec.tasks.iter().all(|one| one.no_requeue && one.checkpoint.is_none());
-        if self.spec.lease_ms.is_some() && runs_once {
+        let is_plain = |one: &TaskSpec| {
+            let restarts = one.always || one.is_pool || one.retries > 0 && !one.no_requeue;
+            !restarts && one.checkpoint.is_none()
+        };
+        if self.spec.lease_ms.is_some() && self.spec.tasks.iter().all(is_plain) {
             self.drop_spec();
         }
         self.events.push(Event::Finished);

@@ -61,7 +61,10 @@ fn a_kill_waits_for_no_disk_and_the_next_agent_reports_it_as_a_preemption() {
     };
     let agent = start("first.log");
     cluster.wait_until_connected();
-    let _lent = cluster.run_named("lent", &["--revocable", "--cpus", "0.1", "--", "sleep", "1000"]);
+    let _lent = cluster.run_named(
+        "lent",
+        &["--no-requeue", "--revocable", "--cpus", "0.1", "--", "sleep", "1000"],
+    );
     cluster.wait_for_state("lent", "running");
 
     let mut stalled = disk.stall();
