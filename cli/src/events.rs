@@ -85,7 +85,10 @@ fn print(event: &EventRecord, output: Output) -> Result<(), Failure> {
     }
     let tone = match event.kind.as_str() {
         kinds::JOB_FAILED | kinds::JOB_FAILING | kinds::NODE_DISCONNECTED => Tone::Bad,
-        kinds::TASK_PREEMPTED | kinds::GUARD_LIMITED | kinds::NODE_REMOVED => Tone::Attention,
+        kinds::TASK_PREEMPTED
+        | kinds::TASK_INTERRUPTED
+        | kinds::GUARD_LIMITED
+        | kinds::NODE_REMOVED => Tone::Attention,
         _ => Tone::Faint,
     };
     let (time, kind) = (duration::local_time(event.time_ms), format!("{:17}", event.kind));

@@ -7,7 +7,7 @@ pub(crate) mod change;
 mod changes;
 mod data;
 pub(crate) mod fetch;
-mod fetched;
+pub(crate) mod fetched;
 mod history;
 mod images;
 mod inventory;

@@ -27,7 +27,7 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::job::attach::{Attachment, Options};
 use crate::job::print::EventWriter;
-use crate::job::{fetch, submit};
+use crate::job::{fetch, fetched, submit};
 use crate::outcome::RunOutcome;
 use crate::output::{self, Output};
 use crate::retry::Retries;
@@ -85,6 +85,16 @@ pub(crate) async fn start(
     }
     plan.job.earlier = submit::earlier_jobs(&client, &args.after, &args.after_any).await?;
     submit::add_sources(&client, &mut plan.job, &args.input_from, &args.after_any).await?;
+    let source_folders =
+        args.folders.iter().flat_map(|it| args.input_from.iter().map(|name| it.join(name)));
+    for folder in
+        source_folders.filter(|it| it.is_dir() && !fetched::is_fetched(it) && !output.json)
+    {
+        let folder = folder.display();
+        output::note(format_args!(
+            "headroom: the task gets the results of --input-from in place of {folder}"
+        ));
+    }
     plan.read_input()?;
     plan.store_inputs(&client, output).await?;
     default_size::size(&mut plan, args, &client).await;

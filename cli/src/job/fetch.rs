@@ -24,7 +24,7 @@ pub(crate) use self::foreground::after_run;
 use self::source::Choice;
 use super::fetched::FetchedFolder;
 use super::overwriting::Overwriting;
-use super::results::{self, Copied, INCOMPLETE, ResultPath, Source, sandbox_path};
+use super::results::{self, Copied, ResultPath, Source, sandbox_path};
 use super::row;
 use crate::client::Client;
 use crate::failure::Failure;
@@ -112,12 +112,6 @@ struct Fetched {
     folder: PathBuf,
     /// For each task.
     missing: Vec<Vec<Missing>>,
-}
-
-fn partial_paths(root: &Path, copies: &[(PathBuf, bool)]) -> Option<String> {
-    let partial = copies.iter().filter(|(_, is_partial)| *is_partial);
-    let paths = partial.map(|(path, _)| results::partial(&root.join(path)).display().to_string());
-    paths.take(MAX_EXPLAINED).reduce(|all, one| format!("{all}, {one}"))
 }
 
 pub(super) async fn fetch(
@@ -360,12 +354,9 @@ impl Transfer {
             }
             let absent = (is_result && copied.as_ref().is_err_and(results::is_absent))
                 .then(|| output.clone());
-            let why = match copied.map(|it| (partial_paths(&to, &it.copies), it.lack)) {
-                Ok((None, None)) => continue,
-                Ok((None, Some(lack))) => format!("{INCOMPLETE}: {lack}"),
-                Ok((Some(paths), _)) => {
-                    format!("the task has not succeeded; what it has left is in {paths}")
-                }
+            let why = match copied.map(|it| it.shortfall()) {
+                Ok(None) => continue,
+                Ok(Some(shortfall)) => shortfall,
                 Err(_) if absent.is_some() && self.optional.contains(output) => continue,
                 Err(why) if is_result => why.to_string(),
                 Err(why) => format!("{why}; the task has not succeeded"),
@@ -380,7 +371,7 @@ impl Transfer {
             return missing;
         }
         // Only now, because one output may be a part of another.
-        if let Err(why) = self.delete(&task, &attempt, &outputs, &arrived, &to).await {
+        if let Err(why) = self.delete(&task, &attempt, &outputs, &arrived).await {
             missing.push(Missing { sentence: format!("{label}: {why}"), absent: None });
         }
         missing

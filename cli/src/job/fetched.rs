@@ -32,6 +32,11 @@ pub(super) struct FetchedFolder {
     earlier: Option<PathBuf>,
 }
 
+/// Whether `job fetch` has filled this folder.
+pub(crate) fn is_fetched(folder: &Path) -> bool {
+    folder.join(RECORD_FILE).exists()
+}
+
 impl FetchedFolder {
     pub(super) fn open(root: &Path, job: &JobRecord) -> Self {
         let record = fs::read(root.join(RECORD_FILE)).unwrap_or_default();

@@ -258,6 +258,9 @@ fn cause(task: &Ended) -> Option<String> {
         .as_ref()
         .filter(|word| !is_obvious(word))
         .map(|word| word.replace(['_', '-'], " "));
+    if task.reason == state::reason_word(Reason::KilledByOperator.into()) {
+        return Some("killed by a user".to_owned());
+    }
     reason.or_else(|| Some(format!("signal {}", task.signal?)))
 }
 

@@ -66,7 +66,10 @@ pub(super) async fn of(
         nodes = vec![home.to_owned()];
     }
     let mut placed = project.services.iter().filter(|service| !service.constraints.is_empty());
-    if let Some(service) = placed.next().filter(|_| job.on_one_node && nodes.len() > 1) {
+    if job.on_one_node
+        && nodes.len() > 1
+        && let Some(service) = placed.next()
+    {
         return Err(Failure::Usage(format!(
             "`deploy.placement.constraints` of {} count only with --spread, and it could start on any of {} \
              nodes; add --spread, or choose one with --node",

@@ -27,7 +27,8 @@ use crate::failure::Failure;
 use crate::job_client;
 
 const PARTIAL: &str = "partial";
-pub(super) const INCOMPLETE: &str = "it is incomplete";
+const INCOMPLETE: &str = "it is incomplete";
+const MAX_NAMED_PATHS: usize = 20;
 
 /// A path that stays inside a sandbox, and inside the folder that it is copied to.
 pub(crate) fn sandbox_path(text: &str) -> Result<String, String> {
@@ -57,7 +58,7 @@ pub(super) fn partial(path: &Path) -> PathBuf {
 
 /// What an `--output` means for one task.
 #[derive(Clone, Debug)]
-pub(super) struct ResultPath {
+pub(crate) struct ResultPath {
     /// With the task's cells in place of its columns.
     pub(super) text: String,
     selection: Selection,
@@ -67,7 +68,7 @@ pub(super) struct ResultPath {
 
 impl ResultPath {
     /// Wildcards in a cell are ordinary characters.
-    pub(super) fn of(output: &str, columns: &[String], cells: &[String]) -> Result<Self, String> {
+    pub(crate) fn of(output: &str, columns: &[String], cells: &[String]) -> Result<Self, String> {
         // The caller may not see the cells.
         let columns = if cells.is_empty() { &[] } else { columns };
         let row = cells.join(rows::SEPARATOR);
@@ -116,10 +117,29 @@ pub(super) enum Source<'a> {
 
 /// What [`copy`] has brought to this machine.
 pub(super) struct Copied {
-    /// Each copy's path in the sandbox, and whether it is partial.
-    pub(super) copies: Vec<(PathBuf, bool)>,
+    pub(super) copies: Vec<FileCopy>,
     /// What its node has said that it lacks. For a stored result, that is in the job's record.
     pub(super) lack: Option<String>,
+    is_partial: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct FileCopy {
+    pub(super) in_sandbox: PathBuf,
+    pub(super) here: PathBuf,
+}
+
+impl Copied {
+    /// Why it is not the whole result, in words.
+    pub(super) fn shortfall(&self) -> Option<String> {
+        if !self.is_partial {
+            return self.lack.as_ref().map(|lack| format!("{INCOMPLETE}: {lack}"));
+        }
+        let paths =
+            self.copies.iter().take(MAX_NAMED_PATHS).map(|copy| copy.here.to_string_lossy());
+        let paths = paths.collect::<Vec<_>>().join(", ");
+        Some(format!("the task has not succeeded; what it has left is in {paths}"))
+    }
 }
 
 /// Calls `read` with the content of the file `id` of the store, which `request` names.
@@ -226,7 +246,7 @@ pub(super) async fn copy(
         }
         overwriting.prepare(&arrived, &to, root).map_err(unwritable)?;
         install(&arrived, &to, root).map_err(unwritable)?;
-        copies.push((path, is_partial));
+        copies.push(FileCopy { in_sandbox: path, here: to });
     }
     // It may be inside the result, whose time changes when it goes.
     drop(staging);
@@ -236,7 +256,7 @@ pub(super) async fn copy(
     match lack {
         Some(message) if copies.is_empty() => Err(Failure::Call { action: INCOMPLETE, message }),
         None if copies.is_empty() => Err(absent()),
-        lack => Ok(Copied { copies, lack }),
+        lack => Ok(Copied { copies, lack, is_partial }),
     }
 }
 

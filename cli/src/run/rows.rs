@@ -9,6 +9,7 @@ use headroom_proto::v1::Row;
 
 use super::lines;
 use crate::failure::Failure;
+use crate::job::results::ResultPath;
 
 /// If the header has as many of two, the earlier one counts.
 const DELIMITERS: [u8; 3] = *b"\t;,";
@@ -35,6 +36,11 @@ pub(super) fn read(
     let (columns, rows) =
         lines::read_text(path).and_then(|text| parse(&text, is_used)).map_err(failure)?;
     check_placeholders(&columns, command, outputs).map_err(failure)?;
+    for (row, output) in rows.iter().flat_map(|row| outputs.iter().map(move |output| (row, output)))
+    {
+        ResultPath::of(output, &columns, &row.cells)
+            .map_err(|why| failure(format!("for one row, --output {output} would be {why}")))?;
+    }
     Ok((columns, rows))
 }
 

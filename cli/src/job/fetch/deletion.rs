@@ -1,6 +1,5 @@
 //! `job fetch --delete`: deletes what has arrived, in the store and on its node.
 
-use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use headroom_proto::v1::{OutputResult, ResultState, TaskAttempt, TaskRecord, exec_start::Action};
@@ -9,30 +8,27 @@ use tonic::Code;
 use super::{Transfer, sandbox_ids};
 use crate::exec_stream::ExecStream;
 use crate::failure::Failure;
-use crate::job::results::{self, ResultPath};
+use crate::job::results::{FileCopy, ResultPath};
 use crate::{cp, output};
 
 pub(super) struct Arrived {
     pub(super) result: OutputResult,
-    /// As in [`results::Copied`].
-    pub(super) copies: Vec<(PathBuf, bool)>,
+    pub(super) copies: Vec<FileCopy>,
 }
 
 impl Transfer {
-    /// `recorded`: all results of the attempt. `root`: where those have `arrived`.
+    /// `recorded`: all results of the attempt.
     pub(super) async fn delete(
         &self,
         task: &TaskRecord,
         attempt: &TaskAttempt,
         recorded: &[OutputResult],
         arrived: &[Arrived],
-        root: &Path,
     ) -> Result<(), Failure> {
         for Arrived { result, copies } in arrived {
-            for (path, is_partial) in copies {
-                let copy =
-                    if *is_partial { results::partial(&root.join(path)) } else { root.join(path) };
-                let synced = fs::File::open(copy).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
+            for copy in copies {
+                let synced =
+                    fs::File::open(&copy.here).and_then(|copy| Ok(nix::unistd::syncfs(copy)?));
                 synced.map_err(|source| Failure::Io { action: "cannot write it", source })?;
             }
             if self.declared.contains(&result.output)
@@ -59,7 +55,9 @@ impl Transfer {
             .collect();
         let mut paths: Vec<_> = arrived
             .iter()
-            .flat_map(|it| it.copies.iter().map(|(path, _)| (path, it.result.file.is_some())))
+            .flat_map(|it| {
+                it.copies.iter().map(|copy| (&copy.in_sandbox, it.result.file.is_some()))
+            })
             .collect();
         paths.sort();
         paths.dedup_by(|(inner, _), (outer, _)| inner.starts_with(outer));

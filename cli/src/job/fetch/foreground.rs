@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use headroom_proto::v1::{JobKind, JobRecord, JobState, ResultRequest};
 
-use super::{FetchArgs, copy_all, partial_paths};
+use super::{FetchArgs, copy_all};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::job::overwriting::Overwriting;
-use crate::job::results::{self, Copied, INCOMPLETE, ResultPath, Source};
+use crate::job::results::{self, Copied, ResultPath, Source};
 use crate::retry::Retries;
 use crate::{exit, job_client, output, table};
 
@@ -32,12 +32,9 @@ pub(crate) async fn after_run(
     let mut is_whole = true;
     for output in &job.outputs {
         let copied = retries.call(|| run.copy(output)).await;
-        let note = match copied.map(|it| (partial_paths(Path::new(""), &it.copies), it.lack)) {
-            Ok((None, None)) => continue,
-            Ok((None, Some(lack))) => format!("{INCOMPLETE}: {lack}"),
-            Ok((Some(paths), _)) => {
-                format!("the task has not succeeded; what it has left is in {paths}")
-            }
+        let note = match copied.map(|it| it.shortfall()) {
+            Ok(None) => continue,
+            Ok(Some(shortfall)) => shortfall,
             Err(why) if results::is_absent(&why) && job.optional_outputs.contains(output) => {
                 continue;
             }
@@ -95,8 +92,9 @@ impl Run<'_> {
             start_id,
             ..ResultRequest::default()
         };
-        let copied = self.copy_from(Source::Store(&request, file), result).await?;
-        Ok(Some(Copied { lack: (!warning.is_empty()).then(|| table::clean(warning)), ..copied }))
+        let mut copied = self.copy_from(Source::Store(&request, file), result).await?;
+        copied.lack = (!warning.is_empty()).then(|| table::clean(warning));
+        Ok(Some(copied))
     }
 
     async fn copy_from(&self, source: Source<'_>, result: &ResultPath) -> Result<Copied, Failure> {
