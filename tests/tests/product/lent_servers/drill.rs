@@ -29,8 +29,6 @@ use observations::{Clock, JobKind, Observations};
 use random::Random;
 use witness::Witness;
 
-/// So that a node can be lost within a drill, and more than once.
-const ALLOCATOR_SETTINGS: &str = "agent_timeout = '20s'\nagent_loss_limit = 1.0";
 /// With these, users have to wait for each other while a node is away.
 const NODE_CPUS: u32 = 12;
 /// After the last disturbance, all jobs have this long to finish. Only a hang needs it.
@@ -95,13 +93,7 @@ fn start_cluster(settings: Settings, scratch: &Path) -> Option<FaultyCluster> {
     let installed = [(client.as_path(), "/mnt/client"), (scratch, "/mnt/scratch")];
     let agent_settings =
         if settings.has_scratch_directory() { "writable_paths = ['/mnt/scratch']" } else { "" };
-    FaultyCluster::start(
-        settings.allocators,
-        NODE_CPUS,
-        ALLOCATOR_SETTINGS,
-        agent_settings,
-        &installed,
-    )
+    FaultyCluster::start(settings.allocators, NODE_CPUS, "", agent_settings, &installed)
 }
 
 fn observe(cluster: &FaultyCluster, settings: Settings) -> Observations {

@@ -72,10 +72,7 @@ pub(super) fn submission(
             format!("sbatch --parsable --job-name {name} ../task.sh {witness} {name} {steps}"),
             one_file(lines(0, steps)),
         ),
-        // Without `--retries`, a foreground run may start only once, so any preemption would end it.
-        (JobKind::Foreground, _) => {
-            (run("run --retries 0 -o out", steps), one_file(lines(0, steps)))
-        }
+        (JobKind::Foreground, _) => (run("run -o out", steps), one_file(lines(0, steps))),
     };
     Submission { name, command, expected }
 }

@@ -9,8 +9,10 @@ const FIRST_START_S: f64 = 4.0;
 const MAX_GAP_S: f64 = 16.0;
 /// Mostly within `session_timeout`.
 const SHORT_S: Range<f64> = 2.0..11.0;
-/// Beyond `agent_timeout`.
+/// Beyond `session_timeout`.
 const LONG_S: Range<f64> = 22.0..50.0;
+/// Beyond the default `agent_timeout`.
+const LOSS_S: Range<f64> = 80.0..100.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -119,9 +121,12 @@ pub(super) fn plan(random: &mut Random, length_s: f64, allocators: usize) -> Vec
     let mut start_s = FIRST_START_S;
     while start_s < length_s {
         let fault = deck.swap_remove(random.below(deck.len()));
-        let long_in_six = if fault.silences_node() { 3 } else { 1 };
-        let is_long = random.below(6) < long_in_six && start_s + LONG_S.start < length_s;
-        let duration_s = random.within(if is_long { LONG_S } else { SHORT_S });
+        let durations_s = match random.below(6) {
+            0 | 1 if fault.silences_node() && start_s + LOSS_S.start < length_s => LOSS_S,
+            2 if start_s + LONG_S.start < length_s => LONG_S,
+            _ => SHORT_S,
+        };
+        let duration_s = random.within(durations_s);
         let time_s = start_s..(start_s + duration_s).min(length_s);
         let next = Planned { fault, node: random.below(2), time_s };
         for earlier in plan.iter_mut().filter(|earlier| earlier.part() == next.part()) {
