@@ -352,6 +352,15 @@ impl Jobs {
         turns > 0
     }
 
+    /// Has the tasks run again whose results a node has taken with it. Call it once a step.
+    pub fn repeat_lost_tasks(&mut self, core: &mut Core<'_>) {
+        for (number, task_ids) in self.engine.take_lost_results(core.now, core.machine.state()) {
+            if let Err(refusal) = self.retry(core, (number, &Retry::Named(task_ids)), None) {
+                warn!(job = number, "cannot repeat the tasks whose results are lost: {refusal}");
+            }
+        }
+    }
+
     /// Returns whether the core had anything to learn.
     fn announce_uploads(&mut self, core: &mut Core<'_>) -> bool {
         let (commands, observed) = (self.engine.take_commands(), core.effects.len());

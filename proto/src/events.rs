@@ -9,6 +9,7 @@ pub const JOB_CANCELLED: &str = "job.cancelled";
 pub const JOB_FAILING: &str = "job.failing";
 pub const JOB_MISSED: &str = "job.missed";
 pub const TASK_PREEMPTED: &str = "task.preempted";
+pub const TASK_INTERRUPTED: &str = "task.interrupted";
 pub const CHECKPOINT_FAILED: &str = "checkpoint.failed";
 pub const CHECKPOINT_SKIPPED: &str = "checkpoint.skipped";
 pub const RESULT_REFUSED: &str = "result.refused";
@@ -24,7 +25,7 @@ pub const GUARD_LIMITED: &str = "guard.limited";
 pub const GUARD_LIFTED: &str = "guard.lifted";
 pub const EVENTS_GAP: &str = "events.gap";
 
-pub const KINDS: [&str; 21] = [
+pub const KINDS: [&str; 22] = [
     JOB_STARTED,
     JOB_SUCCEEDED,
     JOB_FAILED,
@@ -32,6 +33,7 @@ pub const KINDS: [&str; 21] = [
     JOB_FAILING,
     JOB_MISSED,
     TASK_PREEMPTED,
+    TASK_INTERRUPTED,
     CHECKPOINT_FAILED,
     CHECKPOINT_SKIPPED,
     RESULT_REFUSED,

@@ -115,21 +115,23 @@ impl Publisher {
         self.of_jobs.extend(taken.try_iter().flatten());
         self.of_jobs.truncate(MAX_UNPUBLISHED);
         Ok(if is_durable {
-            merge_preemptions(std::mem::take(&mut self.of_jobs))
+            merge_interruptions(std::mem::take(&mut self.of_jobs))
         } else {
             Vec::new()
         })
     }
 }
 
-/// `headroom lending off` preempts all tasks of an array at once.
-fn merge_preemptions(events: Vec<EventRecord>) -> Vec<EventRecord> {
+/// `headroom lending off` or a drain stops many tasks of an array at once.
+fn merge_interruptions(events: Vec<EventRecord>) -> Vec<EventRecord> {
     let (mut merged, mut firsts) = (Vec::<EventRecord>::new(), BTreeMap::new());
     for event in events {
-        let first = (event.kind == kinds::TASK_PREEMPTED).then(|| {
-            let key = (event.job, event.name.clone(), event.user.clone(), event.principal.clone());
-            *firsts.entry(key).or_insert(merged.len())
-        });
+        let first =
+            [kinds::TASK_PREEMPTED, kinds::TASK_INTERRUPTED].contains(&&*event.kind).then(|| {
+                let job =
+                    (event.job, event.name.clone(), event.user.clone(), event.principal.clone());
+                *firsts.entry((job, event.kind.clone())).or_insert(merged.len())
+            });
         match first.and_then(|at| merged.get_mut(at)) {
             Some(first) => first.more_tasks += 1,
             None => merged.push(event),
@@ -151,7 +153,7 @@ mod tests {
             |kind: &str, job| EventRecord { kind: kind.into(), job, ..EventRecord::default() };
         let preempted = |job| event(kinds::TASK_PREEMPTED, job);
         let events = [preempted(1), event(kinds::JOB_STARTED, 1), preempted(2), preempted(1)];
-        let merged = merge_preemptions(events.into());
+        let merged = merge_interruptions(events.into());
         let merged: Vec<_> = merged.iter().map(|it| (it.job, it.more_tasks, &*it.text)).collect();
         assert_eq!(merged, [(1, 1, ", with 1 more"), (1, 0, ""), (2, 0, "")]);
     }

@@ -57,6 +57,7 @@ pub(crate) fn unresolved(error: ResolveError) -> Status {
     match error {
         ResolveError::Unknown(_) => Status::not_found(error.to_string()),
         ResolveError::OfOther { .. } => Status::failed_precondition(error.to_string()),
+        ResolveError::Ambiguous { .. } => Status::invalid_argument(error.to_string()),
     }
 }
 

@@ -135,6 +135,8 @@ impl Loop {
             self.jobs
                 .engine
                 .expire(Now { time: self.now(), unix_ms: now_ms() }, self.machine.state());
+            self.with_jobs(self.now(), Jobs::repeat_lost_tasks);
+            self.pass(Ticket::default(), None);
             self.turn([Input::Command(Command::Step, None)]);
         } else {
             self.carry_out(self.now());

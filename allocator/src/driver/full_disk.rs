@@ -16,7 +16,10 @@ impl Driver {
     /// Why no job starts a task now. `None`: the last commit has succeeded.
     pub(crate) fn why_read_only(&self) -> Option<String> {
         let status = self.status.borrow();
-        let trouble = status.trouble.as_ref().filter(|_| status.is_read_only)?;
+        if !status.is_read_only {
+            return None;
+        }
+        let trouble = status.trouble.as_ref()?;
         Some(format!("the allocator starts no task until it can write its registry: {trouble}"))
     }
 

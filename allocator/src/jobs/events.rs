@@ -7,7 +7,9 @@ use headroom_jobs::{
     bad_nodes::{Scope, SetAside},
     context::{Event, FileProblem, Now},
     engine::Engine,
+    exit_wording::preemption_reason,
     job::{Job, Summary},
+    kinds::batch,
     task::Outcome,
     verdict::{Failure, Verdict},
 };
@@ -55,11 +57,8 @@ pub(super) fn result(job: &Job) -> EventRecord {
             let attempt = result.attempt.as_ref().filter(|_| wire.attempt.is_some());
             let mut words = format!("has failed with exit code {}", wire.exit_code);
             if result.counts.total > 1 {
-                let example = attempt.map_or("one", |attempt| &attempt.task_id);
-                words += &format!(
-                    " in {} of {} tasks, such as {example}",
-                    result.counts.failed, result.counts.total
-                );
+                words += &format!(" in {} of {} tasks", result.counts.failed, result.counts.total);
+                words.extend(attempt.map(|attempt| format!(", such as {}", attempt.task_id)));
             }
             let mut failed =
                 attempt.into_iter().fold(event(kinds::JOB_FAILED, &words), with_attempt);
@@ -83,6 +82,11 @@ pub(super) fn of_job(job: &Job, what: &Event, now: Now) -> EventRecord {
                 event(kinds::JOB_FAILING, &format!("is failing: {task} {}", attempt.describe()));
             let exit_code = attempt.exit_code.and_then(|code| code.try_into().ok());
             EventRecord { exit_code, ..with_attempt(failing, attempt) }
+        }
+        Event::Interrupted(attempt) => {
+            let text =
+                format!("task {} of {} was interrupted", attempt.task_id, job.summary().name);
+            with_attempt(EventRecord { text, ..event(kinds::TASK_INTERRUPTED, "") }, attempt)
         }
         Event::Missed { has_started } => {
             let before = if *has_started { "has not finished" } else { "has not started" };
@@ -155,11 +159,12 @@ pub(super) fn preempted(job: Option<&Job>, ended: &EndedTask, now: Now) -> Event
     };
     let (number, summary) = job.map_or((0, &foreign), |job| (job.number(), job.summary()));
     let launch = job.and_then(|job| job.launches.get(&ended.task.handle));
-    let task_id =
-        launch.map_or_else(|| ended.task.name.to_string(), |launch| launch.task_id.clone());
+    let first_task = job.and_then(|_| batch::first_task(&ended.task.name));
+    let task_id = launch.map(|launch| launch.task_id.as_str()).or(first_task);
+    let task_id = task_id.unwrap_or(&ended.task.name).to_owned();
     EventRecord {
         text: format!("task {task_id} of {} was preempted on {}", summary.name, ended.hostname),
-        detail: redact_urls(&ended.status.message),
+        detail: redact_urls(preemption_reason(&ended.task).unwrap_or(&ended.status.message)),
         task_id,
         hostname: ended.hostname.clone(),
         ..event((number, summary), kinds::TASK_PREEMPTED, "", now.unix_ms)

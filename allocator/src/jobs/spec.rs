@@ -390,6 +390,7 @@ pub(super) fn task_in(
         no_requeue: one.no_requeue,
         requeue_signal: Some(one.requeue_signal).filter(|signal| *signal > 0),
         time_limit_signal: Some(one.time_limit_signal).filter(|signal| *signal > 0),
+        start_failure_signal: Some(one.start_failure_signal).filter(|signal| *signal > 0),
         checkpoint: one.checkpoint.clone().map(|v1::Checkpointing { directory, interval_ms }| {
             CheckpointSpec {
                 directory,
@@ -660,6 +661,7 @@ pub(super) fn task_out(spec: &TaskSpec) -> v1::JobTask {
         no_requeue: spec.no_requeue,
         requeue_signal: spec.requeue_signal.unwrap_or(0),
         time_limit_signal: spec.time_limit_signal.unwrap_or(0),
+        start_failure_signal: spec.start_failure_signal.unwrap_or(0),
         with_job_variables: spec.with_job_variables,
         checkpoint: spec.checkpoint.clone().map(|CheckpointSpec { directory, interval_ms }| {
             v1::Checkpointing { directory, interval_ms }

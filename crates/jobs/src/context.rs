@@ -89,6 +89,8 @@ pub enum Event {
     Finished,
     /// A task of a job that outlives failures has failed.
     Failing(Box<Attempt>),
+    /// The cluster has interrupted a task, other than by a preemption.
+    Interrupted(Box<Attempt>),
     /// A scheduled time has come, and the run before has not finished.
     Missed {
         has_started: bool,

@@ -3,13 +3,14 @@
 
 mod checkpoints;
 mod exits;
-pub(crate) mod findings;
+mod findings;
 mod launches;
 mod moves;
 mod nodes;
 mod requests;
 pub(crate) mod updates;
 
+pub(crate) use nodes::OWNERS_BAN_FOR;
 pub(crate) use requests::may_launch;
 
 use crate::{

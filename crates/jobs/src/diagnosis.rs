@@ -36,6 +36,7 @@ pub struct Times {
     pub is_service: bool,
     /// It is meant to wait for the other tasks.
     pub is_in_array: bool,
+    pub is_in_gang: bool,
     /// How many attempts were added to the first.
     pub others: u64,
 }
@@ -181,6 +182,7 @@ impl Times {
             Cause::Fetching => {
                 "use a smaller image and fewer input files; a node keeps both for the next task"
             }
+            Cause::LostWork if self.is_in_gang => "use calmer nodes, or guaranteed resources",
             Cause::LostWork => "with --checkpoint it goes on where it was stopped",
             Cause::BusyCpus if self.is_lent && self.is_in_array => {
                 "its tasks share the idle CPUs with all lent work; --max-running starts fewer at once"
@@ -198,7 +200,7 @@ impl Times {
             Cause::OutOfMemory | Cause::Thrashing => "raise --memory",
             Cause::Guard => "read and write less, or use nodes whose owners leave their disks idle",
             Cause::Frozen => {
-                "its node was paused or short of memory, or its checkpoints are large; see `headroom events`"
+                "its node was paused by its owner or short of memory, or its checkpoints are large"
             }
             Cause::Idle | Cause::Asleep if self.is_running => {
                 "it may wait for a lock, a peer or input; `headroom processes` shows what it blocks on"

@@ -6,6 +6,7 @@ mod controls;
 mod dependencies;
 mod failed_dependency;
 mod inputs;
+mod lost_results;
 mod resolve;
 mod retention;
 mod storage;
@@ -15,6 +16,7 @@ mod why;
 
 pub use changes::{Moment, Retry, Submission, Subscribe};
 pub use controls::{Pause, Update};
+pub use lost_results::{RESULT_RETURN_TIME, TasksToRepeat};
 pub use resolve::{ResolveError, Selected, Viewer};
 pub use storage::{Earlier, is_earlier_format};
 pub use stored_files::{MissingFiles, NamedFiles};
@@ -26,6 +28,7 @@ use crate::{
     bad_nodes::SetAsideNodes,
     context::{Action, Context, Event, Now},
     controller::{self, updates},
+    exit_wording::preemption_reason,
     job::{Job, Status},
     limits::Limits,
     spec::Kind,
@@ -76,6 +79,7 @@ pub struct Engine {
     set_aside: SetAsideNodes,
     moves: Moves,
     uploads: uploads::Uploads,
+    lost_results: lost_results::LostResults,
     /// The IDs of the named files that the store lacks.
     missing: BTreeSet<String>,
     last_number: u64,
@@ -106,6 +110,7 @@ impl Engine {
             set_aside: SetAsideNodes::default(),
             moves: Moves::default(),
             uploads: uploads::Uploads::default(),
+            lost_results: lost_results::LostResults::default(),
             last_number: 0,
             last_sequence: 0,
             last_token: 0,
@@ -473,9 +478,9 @@ fn of_task(state: &State, task: &Task, attempt: Attempt) -> Attempt {
         hostname: hostname(state, task.agent),
         request: task.request.amounts,
         is_lent: task.revocable,
-        message: match task.is_killed_for_memory() && attempt.reason == Reason::Preempted {
-            true => controller::findings::MADE_ROOM.to_owned(),
-            false => attempt.message.clone(),
+        message: match preemption_reason(task) {
+            Some(reason) if attempt.reason == Reason::Preempted => reason.to_owned(),
+            _ => attempt.message.clone(),
         },
         ..attempt
     }

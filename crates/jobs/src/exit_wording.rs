@@ -5,6 +5,22 @@ use crate::{
     checkpoint,
     verdict::{Cancellation, Failure, Interruption, Verdict},
 };
+use headroom_allocator_core::tasks::Task;
+
+pub(crate) const MADE_ROOM: &str =
+    "it or other lent tasks have grown beyond what their node or a limit of their user leaves";
+
+/// Why the allocator has preempted a launch, if its node cannot know that.
+#[must_use]
+pub fn preemption_reason(task: &Task) -> Option<&'static str> {
+    if task.is_killed_for_memory() {
+        Some(MADE_ROOM)
+    } else if task.is_killed_by_lending_switch() {
+        Some("an operator has switched lending off")
+    } else {
+        None
+    }
+}
 
 impl Attempt {
     /// What became of it, to follow its task's name. It leaves out the message, which only the job's owner may see.
@@ -75,7 +91,9 @@ impl Attempt {
                     I::DiskFull => "check how much it writes, and ask for that with --disk",
                     I::NodeOutOfMemory => "check it for a leak",
                     I::Starved => "raise --max-time, or use calmer nodes",
-                    I::Checkpoint => "the program has to save its progress before it exits with 85",
+                    I::Checkpoint => {
+                        "the program has to work for 10 s and save its progress before it exits with 85"
+                    }
                     _ => {
                         "`headroom job retry` starts it again; with --checkpoint it keeps its progress"
                     }

@@ -109,6 +109,7 @@ fn of_program(attempt: &Attempt, spec: &TaskSpec, findings: Findings) -> Verdict
         Reason::HealthCheck if !has_exited_with_0 => Failure::HealthCheck,
         _ if attempt.cause == Some(Cause::DiskLimit) => Failure::DiskLimit,
         _ if died_by(spec.time_limit_signal) => Failure::TimeLimit,
+        _ if died_by(spec.start_failure_signal) => Failure::CannotStart,
         _ if died_by(spec.requeue_signal) => return Verdict::Interrupted(Interruption::Requeued),
         _ if attempt.usage.memory_kills > 0 => Failure::MemoryLimit,
         Reason::LaunchFailed => Failure::CannotStart,

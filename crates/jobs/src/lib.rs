@@ -16,7 +16,7 @@ pub mod data_location;
 pub mod diagnosis;
 pub mod engine;
 pub mod error;
-mod exit_wording;
+pub mod exit_wording;
 mod expiry;
 pub mod indices;
 pub mod interruptions;

@@ -162,6 +162,11 @@ impl TaskResult {
         self.state == TaskState::Finished
     }
 
+    /// Whether it is of a success, and its task has not started again since.
+    pub(crate) fn counts(&self) -> bool {
+        self.is_success() && self.replaced_in.is_none()
+    }
+
     #[must_use]
     pub fn has(&self, state: ResultState) -> bool {
         self.outputs.iter().any(|output| output.state() == state)

@@ -108,6 +108,9 @@ pub struct TaskSpec {
     /// If this signal kills it, it has exceeded a time limit that it enforces itself.
     #[serde(skip_serializing_if = "is_default")]
     pub time_limit_signal: Option<i32>,
+    /// If this signal ends its main process, that could not start the program that it wraps.
+    #[serde(skip_serializing_if = "is_default")]
+    pub start_failure_signal: Option<i32>,
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint: Option<CheckpointSpec>,
     pub max_running: Option<usize>,

@@ -437,6 +437,7 @@ fn framework(
         no_requeue: request.no_requeue,
         requeue_signal: spec::REQUEUE as i32,
         time_limit_signal: spec::TIMED_OUT as i32,
+        start_failure_signal: spec::NO_OUTPUT_FILE as i32,
         with_job_variables: true,
         has_default_memory: request.shape.memory.is_none(),
         holds_request: request.shape.is_exclusive,

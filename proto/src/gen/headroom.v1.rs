@@ -5925,6 +5925,9 @@ pub struct JobTask {
     /// If this signal ends its main process, it has exceeded a time limit that it enforces itself. 0: none does.
     #[prost(int32, tag = "45")]
     pub time_limit_signal: i32,
+    /// If this signal ends its main process, that could not start the program that it wraps. 0: none does.
+    #[prost(int32, tag = "46")]
+    pub start_failure_signal: i32,
 }
 /// How the instances of a service are restarted, replaced and placed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

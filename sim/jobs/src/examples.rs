@@ -1,6 +1,9 @@
 //! Single cases that need simulated time, or more data than a test of the programs should write.
 
 mod deploy_policy;
+mod lost_results;
+mod names;
+mod owners_kill;
 
 use crate::{
     agent::{BRIEF, SAVING},

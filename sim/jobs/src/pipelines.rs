@@ -173,6 +173,7 @@ impl Run<'_> {
         let _ = leader.change(|jobs, core| {
             let time = core.now.time + Duration::from_millis(ahead_ms);
             jobs.engine.expire(Now { time, ..core.now }, core.machine.state());
+            jobs.repeat_lost_tasks(core);
             Ok(())
         });
     }

@@ -22,7 +22,7 @@ pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum FileError {
     /// The agent is not connected.
-    #[error("agent {0} is not connected; its files can be read when it is back")]
+    #[error("agent {0} is not connected; its files can be read if it returns")]
     NotConnected(AgentId),
     /// [`MAX_READS`] requests are waiting.
     #[error("too many requests to agents are unanswered; try again in a second")]

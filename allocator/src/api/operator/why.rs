@@ -24,9 +24,12 @@ pub(super) async fn why(
     subject: String,
 ) -> Result<v1::WhyAnswer, Status> {
     let (viewer, named) = (rights.viewer(""), subject.clone());
-    let of_job = driver
-        .query_jobs(move |state, jobs, now| of_job(state, &jobs.engine, now, (&viewer, &named)));
-    let (of_job, file_hints) = of_job.await?.unzip();
+    let of_job =
+        driver.query_jobs(move |state, jobs, now| match jobs.engine.resolve(&viewer, &named) {
+            Err(error @ ResolveError::Ambiguous { .. }) => Err(error),
+            _ => Ok(of_job(state, &jobs.engine, now, (&viewer, &named))),
+        });
+    let (of_job, file_hints) = of_job.await?.map_err(crate::api::jobs::unresolved)?.unzip();
     let is_job = of_job.is_some();
     let why = match of_job {
         None => of_core(driver, rights, subject.clone(), None).await?,

@@ -115,6 +115,16 @@ impl Task {
         self.kill.as_ref().is_some_and(|kill| kill.is_for_memory)
     }
 
+    /// Whether it was killed because an operator has switched lending off.
+    #[must_use]
+    pub fn is_killed_by_lending_switch(&self) -> bool {
+        self.kill.as_ref().is_some_and(|kill| {
+            kill.reason == Reason::Preempted
+                && kill.grace == Some(Duration::ZERO)
+                && !kill.is_for_memory
+        })
+    }
+
     pub(crate) fn run_time(&self, now: Time) -> Duration {
         now.since(self.since) + Duration::from_secs(self.earlier_s.into())
     }

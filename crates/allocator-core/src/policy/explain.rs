@@ -268,7 +268,7 @@ impl State {
         } else {
             format!(": {}", ended.status.message)
         };
-        Some(Why::settled(format!("task {name} does not wait: it has finished, {state}{message}")))
+        Some(Why::settled(format!("task {name} does not wait: its state is {state}{message}")))
     }
 
     /// Why a framework waits, or that it does not.

@@ -82,6 +82,9 @@ pub(super) fn settle(
         None if job.is_live() => {}
         _ => return job.requeue(position),
     }
+    if attempt.verdict.disturbance().is_some_and(|it| it != Interruption::Preempted) {
+        job.events.push(Event::Interrupted(Box::new(attempt.clone())));
+    }
     job.controller.nodes.note_exit(cx.now.time, attempt, ran);
     back_off_preemption(job, cx.now.time, attempt.verdict, ran);
     job.tasks.update(position, |task| {

@@ -5,6 +5,7 @@ use crate::{
     attempt::{Attempt, OutputSet},
     context::Context,
     diagnosis::{Cause, Times},
+    exit_wording::MADE_ROOM,
     job::Job,
     judge::{self, Findings},
     lent_sizes,
@@ -20,8 +21,7 @@ const MAX_UNSTARTABLE_ON: usize = 5;
 /// A shorter freeze explains no failure.
 const MIN_PAUSE_MS: u64 = 5_000;
 const LOST_PROCESS: &str = "the kernel killed one of its processes for lack of memory";
-pub(crate) const MADE_ROOM: &str =
-    "it or other lent tasks have grown beyond what their node or a limit of their user leaves";
+const SETUP_FAILED: &str = "it could not prepare its program; its error output has the reason";
 
 /// For the attempt that the task at `position` waits for.
 pub(super) fn judge_current(
@@ -68,10 +68,17 @@ pub(super) fn judge(job: &Job, position: Option<usize>, attempt: &mut Attempt, f
         Verdict::Failed(Failure::MissingOutput) => {
             let outputs = position.into_iter().flat_map(|at| job.required_outputs(at)).enumerate();
             let paths = outputs.filter(|(at, _)| missing.contains(*at)).map(|(_, it)| it.path);
-            attempt.set_message(&format!("it wrote no {}", paths.collect::<Vec<_>>().join(", ")));
+            let paths = paths.collect::<Vec<_>>().join(", ");
+            attempt.set_message(&match job.spec().gang {
+                Some(_) => format!("no rank wrote {paths}"),
+                None => format!("it wrote no {paths}"),
+            });
         }
         Verdict::Failed(Failure::MemoryLimit) if attempt.reason != Reason::MemoryLimit => {
             attempt.set_message(LOST_PROCESS);
+        }
+        Verdict::Failed(Failure::CannotStart) if attempt.signal.is_some() => {
+            attempt.set_message(SETUP_FAILED);
         }
         Verdict::Interrupted(Interruption::Preempted) if attempt.reason != Reason::Preempted => {
             attempt.set_message(MADE_ROOM);

@@ -19,6 +19,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 const APART_FOR: Duration = Duration::from_secs(1);
 /// How long a retry waits for a node on which the task has not failed.
 const ELSEWHERE_FOR: Duration = Duration::from_secs(10);
+/// How long a task waits that no node can run but one whose owner has killed it. An owner's pause lasts as long.
+pub(crate) const OWNERS_BAN_FOR: Duration = Duration::from_secs(600);
 /// How long a service waits for capacity on the node that has its saved files.
 const FILES_NODE_FOR: Duration = Duration::from_secs(10);
 /// A task without a time limit prefers a node that lends for at least this long.
@@ -135,6 +137,23 @@ fn without(
 }
 
 fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
+    let banned_on = placed_together(job, position).flat_map(|task| task.banned_on.clone());
+    let banned_on: Vec<_> = banned_on.collect();
+    let may_return =
+        !banned_on.is_empty() && job.has_waited(cx.now.time, position) >= OWNERS_BAN_FOR;
+    let request = required_except(job, cx, position, banned_on);
+    if may_return && !could_host(job, cx, &request) {
+        return required_except(job, cx, position, Vec::new());
+    }
+    request
+}
+
+fn required_except(
+    job: &Job,
+    cx: &Context<'_>,
+    position: usize,
+    hostnames: Vec<String>,
+) -> Request {
     let spec = job.spec().task(position);
     let own_node = Some(job.header().hostname.as_str()).filter(|it| !it.is_empty());
     let home = own_node.or_else(|| job.home(position));
@@ -154,11 +173,10 @@ fn required(job: &Job, cx: &Context<'_>, position: usize) -> Request {
     let mut counts = BTreeMap::new();
     others.for_each(|launch| *counts.entry(&launch.node.hostname).or_insert(0) += 1);
     counts.retain(|_, count| Some(*count) >= max_per_node);
-    let except = counts.into_keys().cloned().collect();
+    let except = counts.into_keys().cloned().chain(hostnames).collect();
     let mut nodes = Nodes { only, except, image: job.image(position), ..Nodes::default() };
     nodes.only_free = cx.now.time < job.controller.preempts_from;
     for task in placed_together(job, position) {
-        nodes.except.extend(task.banned_on.iter().cloned());
         nodes.free_disk_mib = nodes.free_disk_mib.max(task.needed_disk_mib);
         nodes.free_inodes = nodes.free_inodes.max(task.needed_inodes);
     }

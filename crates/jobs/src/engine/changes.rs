@@ -52,7 +52,7 @@ pub struct Submission {
 #[derive(Clone, Debug)]
 pub enum Retry {
     All,
-    /// Those that have failed or were cancelled.
+    /// Those that have failed, were cancelled or have lost a result.
     Failed,
     /// Tasks or services.
     Named(Vec<String>),
@@ -524,6 +524,7 @@ fn select(job: &Job, which: &Retry, is_changed: bool) -> Result<Vec<usize>, JobE
         Retry::Failed => {
             let has_failed = |at: &usize| {
                 matches!(job.tasks.get(*at).outcome(), Some(Outcome::Failed | Outcome::Cancelled))
+                    || job.has_lost_result(*at)
             };
             let failed: Vec<_> = all.filter(has_failed).collect();
             if failed.is_empty() && !(is_changed && job.is_live()) {

@@ -15,10 +15,15 @@ impl Engine {
     pub(super) fn failed_dependency<'a>(&'a self, job: &'a Job) -> Option<&'a Job> {
         let mut seen = BTreeSet::new();
         let mut waiting = vec![job];
-        while let Some(job) = waiting.pop().filter(|_| seen.len() < MAX_SEARCHED_JOBS) {
+        while seen.len() < MAX_SEARCHED_JOBS
+            && let Some(job) = waiting.pop()
+        {
+            if !job.is_live() {
+                continue;
+            }
             // Some of these tasks may start, and the others are cancelled.
             let blocking = job.waits_for().filter(|it| !job.waits_by_task(it) && !it.or_cancel);
-            for dependency in blocking.filter(|_| job.is_live()) {
+            for dependency in blocking {
                 let Some(earlier) = self.earlier(dependency) else { continue };
                 let has_succeeded =
                     earlier.result().is_some_and(|it| it.outcome == Outcome::Succeeded);

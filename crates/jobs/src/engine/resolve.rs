@@ -53,46 +53,79 @@ pub enum ResolveError {
     Unknown(String),
     #[error("you have no job named {name:?}; for that of {owner}, write {owner}/{name}")]
     OfOther { name: String, owner: String },
+    #[error("{name:?} names a job and a task of another one; write {first} or {second}")]
+    Ambiguous { name: String, first: String, second: String },
+}
+
+/// The job, or its task whose ID has this suffix after the job's name.
+fn select(job: &Job, suffix: &str) -> Option<Selected> {
+    let task_id = match suffix {
+        "" => None,
+        _ => Some(job.task(&format!("{}{suffix}", job.summary().name))?.id),
+    };
+    Some(Selected { number: job.number(), task_id })
 }
 
 impl Engine {
-    /// Reads NUMBER, #NUMBER, NAME or OWNER/NAME, where NAME is that of a job or of one of its tasks.
+    /// Reads NUMBER, #NUMBER, NAME or OWNER/NAME. A task has the name or number of its job, a hyphen and a suffix.
     ///
     /// # Errors
-    /// It names nothing that the caller sees, or only a job of another user.
+    /// It names nothing that the caller sees, only a job of another user, or two things.
     pub fn resolve(&self, viewer: &Viewer, text: &str) -> Result<Selected, ResolveError> {
         let unknown = || ResolveError::Unknown(format!("{text:?}"));
         // Names have no slashes, but those of principals may.
         if let Some((owner, name)) = text.rsplit_once('/') {
             return self
-                .find(name, &|job| job.owner == owner && viewer.sees(job))
+                .find(name, &|job| job.owner == owner && viewer.sees(job))?
                 .ok_or_else(unknown);
         }
-        let own = self.find(text, &|job| viewer.has_submitted(job));
-        if let Some(own) = own.or_else(|| self.find(text, &|job| viewer.is_user_of(job))) {
+        if let Some(own) = self.find(text, &|job| viewer.has_submitted(job))? {
             return Ok(own);
         }
-        if let Ok(number) = text.strip_prefix('#').unwrap_or(text).parse() {
-            let job = self.jobs.get(&number).filter(|job| viewer.sees(job.summary()));
-            return job.map(|_| Selected { number, task_id: None }).ok_or_else(unknown);
+        if let Some(own) = self.find(text, &|job| viewer.is_user_of(job))? {
+            return Ok(own);
         }
-        let other =
-            self.find(text, &|job| viewer.sees(job)).and_then(|it| self.jobs.get(&it.number));
-        let owner = other.ok_or_else(unknown)?.summary().owner.clone();
+        if let Some(numbered) = self.find_numbered(viewer, text) {
+            return Ok(numbered);
+        }
+        let other = self.candidates(text, &|job| viewer.sees(job)).pop();
+        let owner = other.ok_or_else(unknown)?.0.summary().owner.clone();
         Err(ResolveError::OfOther { name: text.to_owned(), owner })
     }
 
-    /// A job's name, or that name with a suffix, which is one of its tasks. A live job comes first, then the newest.
-    fn find(&self, name: &str, is_meant: &dyn Fn(&Summary) -> bool) -> Option<Selected> {
-        let stems = name.match_indices('-').map(|(end, _)| &name[..end]).chain([name]);
-        let candidates = stems.filter_map(|stem| {
-            let job = self.named(stem, is_meant)?;
-            let task_id = Some(name).filter(|_| stem != name);
-            task_id.is_none_or(|id| job.task(id).is_some()).then_some((job, task_id))
-        });
-        let (job, task_id) =
-            candidates.max_by_key(|(job, _)| (job.is_live(), job.header().sequence))?;
-        Some(Selected { number: job.number(), task_id: task_id.map(str::to_owned) })
+    fn find_numbered(&self, viewer: &Viewer, text: &str) -> Option<Selected> {
+        let text = text.strip_prefix('#').unwrap_or(text);
+        let (number, suffix) = text.split_at(text.find('-').unwrap_or(text.len()));
+        let job = self.jobs.get(&number.parse().ok()?).filter(|job| viewer.sees(job.summary()))?;
+        select(job, suffix)
+    }
+
+    fn find(
+        &self,
+        name: &str,
+        is_meant: &dyn Fn(&Summary) -> bool,
+    ) -> Result<Option<Selected>, ResolveError> {
+        let by_number =
+            |job: &Job| format!("{}{}", job.number(), &name[job.summary().name.len()..]);
+        match self.candidates(name, is_meant).as_slice() {
+            [] => Ok(None),
+            [(_, selected)] => Ok(Some(selected.clone())),
+            [.., (second, _), (first, _)] => Err(ResolveError::Ambiguous {
+                name: name.to_owned(),
+                first: by_number(first),
+                second: by_number(second),
+            }),
+        }
+    }
+
+    /// The tasks with this ID, and then the job with this name. Of namesakes, the live job counts, or else the newest.
+    fn candidates(&self, name: &str, is_meant: &dyn Fn(&Summary) -> bool) -> Vec<(&Job, Selected)> {
+        let ends = name.match_indices('-').map(|(end, _)| end).chain([name.len()]);
+        let candidate = |end: usize| {
+            let job = self.named(&name[..end], is_meant)?;
+            Some((job, select(job, &name[end..])?))
+        };
+        ends.filter_map(candidate).collect()
     }
 
     pub(super) fn named(&self, name: &str, is_meant: &dyn Fn(&Summary) -> bool) -> Option<&Job> {

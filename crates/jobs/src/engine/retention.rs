@@ -6,14 +6,14 @@ use super::Engine;
 use crate::{
     attempt::Attempt,
     checkpoint::Checkpoints,
-    context::{FileProblem, Now},
+    context::Now,
     error::JobError,
     expiry::ExpiryClock,
     job::{Job, Summary},
     results::{ResultState, TaskResult},
     spec::JobSpec,
 };
-use headroom_allocator_core::{agent_status::Standing, machine::State, time::Time};
+use headroom_allocator_core::{machine::State, time::Time};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -88,7 +88,6 @@ impl Engine {
     /// Removes what is too old or too much. Call it once a step.
     pub fn expire(&mut self, now: Now, state: &State) {
         self.retention.clock.tick(now.time, now.unix_ms);
-        self.give_up_nodes(now, state);
         if now.time >= self.retention.next_scan
             && self.expire_files(now, state)
             && self.expire_jobs()
@@ -115,27 +114,6 @@ impl Engine {
     #[must_use]
     pub const fn clock_offset_ms(&self) -> i64 {
         self.retention.clock.offset_ms()
-    }
-
-    /// Marks the results as lost that only a node has had which an operator has removed.
-    fn give_up_nodes(&mut self, now: Now, state: &State) {
-        let gone = self
-            .uploads
-            .agents_with_only_copy()
-            .filter(|it| state.absent.get(it) == Some(&Standing::Gone));
-        let lost: Vec<_> = gone
-            .flat_map(|agent| self.uploads.results_on(agent))
-            .take(MAX_EXPIRIES_PER_STEP)
-            .collect();
-        for (number, index) in lost {
-            let Some(job) = self.jobs.get_mut(&number) else { continue };
-            let Some(result) = job.results.get(index) else { continue };
-            let problem = format!("the node {} was removed", result.hostname);
-            let task_id = result.task_id.clone();
-            job.results.update(index, |result| result.give_up(ResultState::Lost, &problem));
-            job.report(now.time, FileProblem::ResultLost, task_id, problem);
-            self.touch(now, number);
-        }
     }
 
     /// Returns whether it is done.

@@ -1,14 +1,14 @@
 //! Why a job or a task does not run, where the core cannot know that.
 
 use super::{
-    Engine, Selected,
+    Engine, RESULT_RETURN_TIME, Selected,
     dependencies::{Progress, judge, outcome_of},
     failed_dependency,
 };
 use crate::{
     attempt::Attempt,
     context::Now,
-    controller::may_launch,
+    controller::{OWNERS_BAN_FOR, may_launch},
     job::{Dependency, Job, JobState, Launch},
     spec::Milestone,
     task::{Outcome, Stage},
@@ -172,7 +172,9 @@ impl Engine {
         let mut hints = job.input_warnings();
         if !job.header().problem.is_empty() {
             hints.push(job.header().problem.clone());
-        } else if let Some(attempt) = culprit(job, selected).filter(|_| job.is_finished()) {
+        } else if job.is_finished()
+            && let Some(attempt) = culprit(job, selected)
+        {
             hints.extend(attempt.detail().into_iter().chain(attempt.advice()).map(str::to_owned));
             let has_failed = job.result().is_some_and(|result| result.outcome == Outcome::Failed);
             let is_interrupted = attempt.verdict.disturbance().is_some();
@@ -194,9 +196,11 @@ impl Engine {
         {
             hints.push(gap);
             hints.push(format!(
-                "if the store is full, delete results of other jobs than {}, or cancel this one first; if a node stays \
-                 away, `headroom job retry {} TASK` runs its task again",
-                source.name, source.number
+                "if the store is full, delete results of other jobs than {}, or cancel this one first; if a node is \
+                 lost, its tasks run again after {}, or at once by `headroom job retry {} TASK`",
+                source.name,
+                humantime::format_duration(RESULT_RETURN_TIME),
+                source.number
             ));
         }
         if job.is_live()
@@ -209,6 +213,16 @@ impl Engine {
         let is_selected = |id: &String| selected.task_id.as_ref().is_none_or(|own| own == id);
         if let Some((id, problem)) = job.checkpoint_problems().find(|(id, _)| is_selected(id)) {
             hints.push(format!("the last checkpoint of {id} has failed: {problem}"));
+        }
+        let banned = job.tasks.waiting().take(MAX_SEARCHED_TASKS).find_map(|position| {
+            let hostname = job.tasks.get(position).banned_on.last()?;
+            Some(job.spec().task_id(position)).filter(is_selected).zip(Some(hostname))
+        });
+        if let Some((id, hostname)) = banned {
+            hints.push(format!(
+                "{id} avoids {hostname}, whose owner has killed it; if no other node can run it, it returns there after {}",
+                humantime::format_duration(OWNERS_BAN_FOR)
+            ));
         }
         let waiting = job.tasks.waiting().take(MAX_SEARCHED_TASKS);
         let unstartable =
@@ -371,8 +385,7 @@ fn why_starved(job: &Job, launch: &Launch) -> Option<Explanation> {
     let next = if launch.is_moving() {
         "it was asked to exit, and then starts on another node".to_owned()
     } else if spec.no_requeue {
-        "it stays, because it may start only once; a job with --queue or --retries can move"
-            .to_owned()
+        "it stays, because it may start only once".to_owned()
     } else if progress.should_move(spec) {
         "it moves as soon as a node that is about as calm has capacity for it".to_owned()
     } else {

@@ -155,6 +155,16 @@ impl Job {
         }
     }
 
+    /// Whether the task has succeeded, and one of its results is lost.
+    pub(crate) fn has_lost_result(&self, position: usize) -> bool {
+        self.results.count() > 0
+            && self.tasks.get(position).outcome() == Some(Outcome::Succeeded)
+            && self
+                .results
+                .find(&self.spec.task_id(position), None)
+                .is_some_and(|result| result.has(ResultState::Lost))
+    }
+
     /// A task starts again, so other jobs no longer get its earlier results.
     pub(crate) fn replace_results(&mut self, position: usize) {
         if self.results.count() > 0 && !self.is_recurring() {

@@ -57,6 +57,7 @@ impl Job {
             lost_ms: self.lost_ms(task_id, started_ms),
             is_service: matches!(kind, Kind::Service | Kind::Compose),
             is_in_array: kind == Kind::Array || self.header.is_gang_array,
+            is_in_gang: kind == Kind::Gang,
             ..Times::default()
         }
     }

@@ -92,6 +92,7 @@ fn an_exit_code_or_signal_has_a_special_meaning_only_if_the_job_says_so() {
         checkpoint: Some(CheckpointSpec::default()),
         requeue_signal: Some(12),
         time_limit_signal: Some(14),
+        start_failure_signal: Some(29),
         ..TaskSpec::default()
     };
     let signalled =
@@ -100,6 +101,7 @@ fn an_exit_code_or_signal_has_a_special_meaning_only_if_the_job_says_so() {
         (exited(85), Failed(F::ExitCode), Interrupted(I::Checkpoint)),
         (signalled(12), Failed(F::Signal), Interrupted(I::Requeued)),
         (signalled(14), Failed(F::Signal), Failed(F::TimeLimit)),
+        (signalled(29), Failed(F::Signal), Failed(F::CannotStart)),
     ] {
         assert_eq!(plain(&attempt), usually);
         assert_eq!(judge(&attempt, &spec, Findings::default()), special);

@@ -13,7 +13,7 @@ pub(super) const WORKERS: usize = 2;
 pub(crate) enum JobKind {
     Task,
     CheckpointedTask,
-    /// With `--no-requeue`, as in the foreground.
+    /// With `--no-requeue`.
     RunsOnce,
     Array,
     CheckpointedArray,

@@ -48,7 +48,7 @@ pub(super) const PLANTED: [Planted; 10] = [
         command: "gang --name $NAME -n 2 --queue -o model true",
         exit_code: Some(125),
         cause: "missing_output",
-        words: "it wrote no model",
+        words: "no rank wrote model",
     },
     Planted {
         name: "early",

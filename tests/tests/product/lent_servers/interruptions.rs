@@ -242,7 +242,7 @@ fn a_foreground_run_writes_each_byte_once_or_fails() {
     let start = |name: &str, first_line: &str| {
         let script =
             format!("echo {first_line}; [ $HEADROOM_ATTEMPT != 1 ] || sleep 600; echo end");
-        let run = ann.spawn(&format!("headroom run --retries 0 sh -c '{script}' > {name}"));
+        let run = ann.spawn(&format!("headroom run sh -c '{script}' > {name}"));
         ann.until(&format!("test -s {name}"));
         run
     };
@@ -252,4 +252,74 @@ fn a_foreground_run_writes_each_byte_once_or_fails() {
     assert_eq!((same.done().code, ann.out("cat same").as_str()), (0, "begin\nend"));
     let other = other.done();
     assert!(other.code == 125 && other.err.contains("interrupted attempt"), "{other:?}");
+}
+
+#[test]
+fn a_foreground_gang_starts_again_and_writes_each_line_once() {
+    let Some(cluster) = ReferenceCluster::start() else { return };
+    let ann = cluster.laptop.shell("ann");
+    let script = r#"printf "first\nsec"; [ $HEADROOM_ATTEMPT != 1 ] || sleep 600; echo ond"#;
+    let gang = ann.spawn(&format!("headroom gang -n 2 --name ranks sh -c '{script}' > lines"));
+    ann.until("[ $(grep -c first lines) = 2 ]");
+    cluster.operator().out("headroom lending off; headroom lending on");
+    let gang = gang.done();
+    assert!(gang.code == 0 && gang.err.contains("starting again"), "{gang:?}");
+    assert_eq!(ann.out("sort lines"), "[0] first\n[0] second\n[1] first\n[1] second");
+    ann.until("headroom events ranks | grep 'an operator has switched lending off'");
+    // Its specification has the caller's variables.
+    ann.fails("headroom job retry ranks", "ranks");
+}
+
+#[test]
+fn a_drain_is_an_event_that_says_how_the_task_took_its_signal_and_lifts_no_time_limit() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    for (job, options, setup) in [
+        ("unready", "--signal USR1@5m", ":"),
+        ("early", "--signal USR1@5m", "trap \"exit 0\" USR1"),
+        ("stubborn", "--max-time 20s --grace 1h", "trap \"\" TERM"),
+    ] {
+        ann.out(&format!(
+            "headroom run --queue -n {job} {options} sh -c '{setup}; echo ready; sleep 600 & wait'"
+        ));
+        ann.until(&format!("headroom logs {job} | grep ready"));
+    }
+    cluster.operator().out("headroom drain node1 --wait");
+    for (job, words) in [
+        ("unready", "has died of it"),
+        ("early", "may have stopped early"),
+        ("stubborn", "SIGKILL"),
+    ] {
+        ann.until(&format!("headroom events {job} | grep 'stopped by a drain.*{words}'"));
+    }
+}
+
+#[test]
+fn results_that_a_removed_node_has_not_uploaded_are_made_again() {
+    let Some(mut cluster) = with_one_node("", "") else { return };
+    cluster.allocator_settings = "store_user_mib = 1".into();
+    cluster.start_allocator();
+    let ann = cluster.laptop.shell("ann");
+    // The store has space for only one of the results of node1.
+    ann.out(
+        "headroom run --array 1-2 -n parts --wait -o name -o padding sh -c '
+        hostname > name; touch padding; [ $(hostname) = node2 ] || head -c 700K /dev/urandom > padding'
+        headroom run -n all --input-from parts sh -c 'sort parts/*/name'",
+    );
+    ann.until("{ headroom why all || true; } | grep 'is only on node1'");
+    cluster.join(1, "");
+    cluster.operator().out("headroom gone node1 --force");
+    let ann = cluster.laptop.shell("ann");
+    assert_eq!(ann.out("headroom wait all >&2; headroom logs all"), "node1\nnode2");
+    ann.until("headroom events parts | grep 'their tasks run again'");
+}
+
+/// The process that reports the failure exits at once, and its exit code must not pass for the program's.
+#[test]
+fn a_start_that_fails_at_once_is_never_taken_for_an_exit() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --array 1-100 -n absent no-such-program; ! headroom wait absent");
+    let causes = ann.out("headroom job history absent --csv | cut -d, -f5 | sort -u");
+    assert_eq!(causes, "launch_failed\nreason");
 }

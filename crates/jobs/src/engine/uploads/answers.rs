@@ -14,7 +14,8 @@ use crate::{
 use headroom_allocator_core::time::Time;
 use std::time::Duration;
 
-const EMPTY: &str = "the directory is empty";
+/// A program that asks for its next start sooner than this may only write the same state again.
+const MIN_PROGRESS_MS: u64 = 10_000;
 /// One record has the checkpoints of up to 128 tasks.
 const MAX_WARNING_BYTES: usize = 160;
 
@@ -78,11 +79,14 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
     let is_requested =
         is_final_answer && checkpoints.awaited.take().is_some_and(|it| it.is_requested);
     // After the signal of a preemption or drain, a task exits with 85 whether or not it has anything to save.
-    let is_own_request = is_requested
-        && job
-            .attempts
-            .by_handle(&upload.task_id, handle)
-            .is_some_and(|it| it.verdict == Verdict::Interrupted(Interruption::Checkpoint));
+    let requester = job
+        .attempts
+        .by_handle(&upload.task_id, handle)
+        .filter(|it| is_requested && it.verdict == Verdict::Interrupted(Interruption::Checkpoint));
+    let is_own_request = requester.is_some();
+    let run_ms = requester.and_then(|it| Some(it.finished_ms.saturating_sub(it.started_ms?)));
+    let is_progress = run_ms.is_none_or(|run_ms| run_ms >= MIN_PROGRESS_MS);
+    let is_empty = matches!(&answer, Uploaded::Archives(packed) if packed.archives.is_empty());
     let mut is_new = false;
     match answer {
         Uploaded::Archives(mut packed) => match packed.archives.pop() {
@@ -105,7 +109,7 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
                         format!("a checkpoint was incomplete: {}", &packed.warning[..end]);
                 }
             }
-            None => EMPTY.clone_into(&mut checkpoints.problem),
+            None => "the directory is empty".clone_into(&mut checkpoints.problem),
         },
         Uploaded::Refused(problem) | Uploaded::Failed(problem) => checkpoints.problem = problem,
         Uploaded::Unchanged | Uploaded::Output(_) => checkpoints.problem.clear(),
@@ -115,13 +119,15 @@ pub(super) fn note_checkpoint(job: &mut Job, upload: &Upload, answer: Uploaded, 
     if is_new {
         // A task that gets on is in no crash loop.
         job.controller.waits.remove(&position);
-        job.tasks.update(position, |task| task.interruptions = Interruptions::NONE);
+        if is_progress {
+            job.tasks.update(position, |task| task.interruptions = Interruptions::NONE);
+        }
         if let Some(progress) = job.launches.get_mut(&handle).and_then(|it| it.progress.as_mut()) {
             progress.unsaved = Duration::ZERO;
         }
     }
     // A task may be stopped before it has anything to save.
-    if problem.is_empty() || problem == EMPTY && is_last && !is_own_request {
+    if problem.is_empty() || is_empty && is_last && !is_own_request {
         job.controller.failing_checkpoints.remove(&position);
         return is_new;
     }
