@@ -162,6 +162,54 @@ class CallFiles(unittest.TestCase):
         edited = dict.fromkeys(["edited", "removed"], "mine, edited")
         self.assertEqual(files(), {"before": "new", "log": "mine", "model.pt": "mine", **edited})
 
+    def test_a_folder_that_only_seems_to_be_free_loses_no_file(self) -> None:
+        def next_run() -> None:
+            number = 0
+            while os.path.exists(f"runs/{number}"):
+                number += 1
+            write(f"runs/{number}/score", "new")
+            write("done", "")
+
+        write("runs/0/score", "mine")
+        with Executor(1) as executor:
+            self.assertRaisesRegex(HeadroomError, "^runs/0/score was not sent", executor.submit(next_run).result)
+        self.assertEqual(files(), {"runs/0/score": "mine"})
+        with Executor(1) as executor, self.assertWarnsRegex(UserWarning, "such as runs/0/score; yours are in"):
+            executor.submit(write, "runs/0/score", "new").result()
+        self.assertEqual([it.read_text() for it in Path().glob(".headroom-earlier-*/runs/0/score")], ["mine"])
+
+    def test_a_call_never_uses_a_file_as_it_was_before_an_earlier_call(self) -> None:
+        def read() -> str:
+            return Path("state").read_text()
+
+        def search(pattern: str) -> list[str]:
+            return sorted(it.name for it in Path("parts").glob(pattern))
+
+        def archive(last_step: Callable[[], object]) -> None:
+            shell("cp state archive")
+            last_step()
+
+        for name in ("state", "parts/a.txt", "claim"):
+            write(name, "old")
+        with project() as executor:
+            executor.submit(shell, "echo -n new > state; touch parts/b.txt; mv claim mine; mkdir -m 700 own").result()
+            self.assertEqual(executor.submit(read).result(), "new")
+            self.assertEqual(executor.submit(search, "*.txt").result(), ["a.txt", "b.txt"])
+            # The worker starts again, as after a preemption.
+            self.assertRaises(JobFailed, executor.submit(lambda: write("crash", "x") and os.abort()).result)
+            refused: dict[str, Future[Any]] = {
+                "state was changed by an earlier call": executor.submit(read),
+                "parts/b.txt was changed by an earlier call": executor.submit(search, "*.txt"),
+                "claim was moved or removed by two calls": executor.submit(os.rename, "claim", "theirs"),
+            }
+            for name, future in refused.items():
+                self.assertRaisesRegex(HeadroomError, f"^{name}", future.result)
+            for last_step in (lambda: write("state", "emptied"), lambda: os.remove("state")):
+                self.assertRaisesRegex(HeadroomError, "state was changed", executor.submit(archive, last_step).result)
+            self.assertEqual(executor.submit(search, "a.*").result(), ["a.txt"])
+        self.assertEqual(sorted(files()), ["mine", "parts/a.txt", "parts/b.txt", "state"])
+        self.assertEqual(Path("own").stat().st_mode & 0o777, 0o700)
+
     def test_what_cannot_arrive_fails_its_call(self) -> None:
         outside = tempfile.mkdtemp(dir=Path.home())
         os.symlink(outside, "far")

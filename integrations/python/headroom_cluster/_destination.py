@@ -1,22 +1,25 @@
 """Repeats in the caller's folder what a call has done to the files of its worker.
 
-Where the caller has another version of a file than the call has built on, that file stays and the call fails.
+If the caller has another version of a file than the call has used, the folder stays as it is and the call fails.
 """
 
 import errno
 import os
 import re
+import shutil
 import stat
 import tempfile
 import threading
-from collections.abc import Mapping
+import time
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from ._errors import HeadroomError
+from ._errors import HeadroomError, warn
 from ._file_changes import COPY_BYTES, SENT_VERSION, Access, Action, Change, Manifest, Stamp, copy_content, stamp_of
+from ._stale_files import LIBRARY_FOLDER, ChangedFiles
 
 # An older one counts as edited.
 MAX_REMEMBERED_FILES = 200_000
@@ -40,39 +43,70 @@ class _Conflict(Exception):
     """Its text continues a sentence that begins with the file's name."""
 
 
-@dataclass(frozen=True)
+@dataclass
 class Destination:
     root: Path
     """What the workers have as their sandbox."""
     start_folder: Path
     sent: Mapping[Path, Stamp] | None
     """The files that the workers have got, by their paths below `root`. `None`: another process has sent them."""
+    _changed: ChangedFiles = field(default_factory=ChangedFiles)
+    _earlier_folder: Path | None = None
 
     def receive(self, result: IO[bytes], submitted_ns: int) -> HeadroomError | None:
         """Leaves `result` at the call's values."""
         manifest = Manifest.read(result)
         if manifest is None:
             return None
-        problems = [manifest.problem] if manifest.problem else []
         kept: Path | None = None
         with _lock:
-            for change in self._renumbered(manifest.changes):
-                offset = result.tell()
+            changes = self._renumbered(manifest.changes)
+            contents_offset = result.tell()
+            problems = [manifest.problem] if manifest.problem else []
+            problems += self._stale_reads(manifest, submitted_ns)
+            for change in _with_content(changes, result, contents_offset):
+                # The changes before it may clear its way.
+                with suppress(OSError):
+                    problems += self._conflicts(change, result, manifest.worker, submitted_ns)
+            has_conflicts = bool(problems)
+            for change in _with_content(changes, result, contents_offset):
                 try:
-                    self._apply(change, result, submitted_ns)
+                    if has_conflicts:
+                        kept = self._keep(change, result, kept)
+                    else:
+                        self._apply(change, result, manifest.worker, submitted_ns)
                 except OSError as error:
                     problems.append(f"the call's {change.path} cannot be written here: {error}")
                 except _Conflict as conflict:
                     problems.append(f"{change.path} {conflict}")
-                    with suppress(OSError):
-                        result.seek(offset)
-                        kept = self._keep(change, result, kept)
-                result.seek(offset + change.size_bytes)
         if len(problems) > MAX_NAMED_FILES:
-            problems[MAX_NAMED_FILES:] = [f"{len(problems) - MAX_NAMED_FILES} more files have not arrived"]
+            problems[MAX_NAMED_FILES:] = [f"the same holds for {len(problems) - MAX_NAMED_FILES} more files"]
         if kept:
-            problems.append(f"what the call has written instead is in {kept}")
+            problems.append(f"what the call has written is in {kept}")
         return HeadroomError("\n".join(problems)) if problems else None
+
+    def _stale_reads(self, manifest: Manifest, submitted_ns: int) -> list[str]:
+        paths = {self._named(path) for path in manifest.read_paths}
+        paths.update(
+            path for pattern in manifest.listed_patterns for path in self._changed.matching(self._named(pattern))
+        )
+        # `_is_due` decides on those.
+        paths.difference_update(self._named(change.path) for change in manifest.changes)
+        return [
+            f"{os.path.relpath(path, self.start_folder)} was changed by an earlier call, but this call has run on "
+            "another worker, or on one that has started again; return the data as a value, or make a new executor"
+            for path in sorted(paths)
+            if self._changed.lacks(manifest.worker, path, submitted_ns)
+        ]
+
+    def _conflicts(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> list[str]:
+        try:
+            path = self._path_of(change)
+            if change.action not in (Action.MAKE_FOLDER, Action.REMOVE_FOLDER) and not path.is_dir():
+                self._is_due(change, path, content, worker, submitted_ns)
+        except _Conflict as conflict:
+            return [f"{change.path} {conflict}"]
+        return []
 
     def _renumbered(self, changes: list[Change]) -> list[Change]:
         taken = {change.path for change in changes}
@@ -92,13 +126,20 @@ class Destination:
             ]
         return changes
 
-    def _apply(self, change: Change, content: IO[bytes], submitted_ns: int) -> None:
+    def _apply(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> None:
         path = self._path_of(change)
-        if change.action == Action.MAKE_FOLDER:
-            path.mkdir(parents=True, exist_ok=True)
-        elif change.action == Action.REMOVE_FOLDER:
+        offset = content.tell()
+        if change.action == Action.REMOVE_FOLDER:
             _remove_if_empty(path)
-        elif self._is_due(change, path, content, submitted_ns):
+        elif change.action == Action.MAKE_FOLDER and not path.is_dir():
+            path.mkdir(mode=0o700 | (change.new_mode or 0), parents=True)
+            self._changed.note_change(path, worker)
+        elif change.action == Action.MAKE_FOLDER or not self._is_due(change, path, content, worker, submitted_ns):
+            self._changed.note_equal(path, worker)
+        else:
+            content.seek(offset)
+            self._save_unknown(change, path)
+            self._changed.note_change(path, worker)
             _delivered.pop(path, None)
             if change.action == Action.REMOVE:
                 path.unlink()
@@ -108,8 +149,24 @@ class Destination:
             if len(_delivered) > MAX_REMEMBERED_FILES:
                 del _delivered[next(iter(_delivered))]
 
+    def _save_unknown(self, change: Change, path: Path) -> None:
+        """Copies a file that no worker has seen. The call might have spared it, in a way that leaves no trace."""
+        if not path.is_file() or self._version_of(path, path.lstat()) or LIBRARY_FOLDER.search(change.path):
+            return
+        if self._earlier_folder is None:
+            self._earlier_folder = Path(tempfile.mkdtemp(prefix=".headroom-earlier-", dir=self.start_folder))
+            warn(f"calls replace files that were not sent, such as {change.path}; yours are in {self._earlier_folder}")
+        copy = self._earlier_folder / path.relative_to(self.root)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        if os.path.lexists(copy):
+            copy = copy.with_name(f"{copy.name}.{time.time_ns()}")
+        shutil.copy2(path, copy, follow_symlinks=False)
+
+    def _named(self, path: str) -> Path:
+        return Path(os.path.normpath(self.start_folder / path))
+
     def _path_of(self, change: Change) -> Path:
-        named = Path(os.path.normpath(self.start_folder / change.path))
+        named = self._named(change.path)
         path = Path(os.path.realpath(named.parent), named.name)
         # As the call would have done here, it writes through a link that its worker has not got.
         if change.action in (Action.WRITE, Action.MAKE_FOLDER):
@@ -118,12 +175,15 @@ class Destination:
             raise _Conflict(f"leads to {path}, outside of {self.root}; let the call write to a path inside that folder")
         return path
 
-    def _is_due(self, change: Change, path: Path, content: IO[bytes], submitted_ns: int) -> bool:
+    def _is_due(self, change: Change, path: Path, content: IO[bytes], worker: str, submitted_ns: int) -> bool:
         """False: the file is already as the call would have left it."""
         try:
             status = path.lstat()
         except FileNotFoundError:
             if change.action == Action.REMOVE:
+                # On one machine, only one of two calls can move a file.
+                if change.access != Access.REPLACED and self._changed.lacks(worker, path, time.time_ns()):
+                    raise _Conflict("was moved or removed by two calls; give each call files of its own") from None
                 return False
             if change.old_version is None or change.access == Access.REPLACED or self.sent is None:
                 return True
@@ -135,13 +195,14 @@ class Destination:
         if version is not None and version == change.old_version:
             return True
         is_edited = version is None and _changed_ns(status) > submitted_ns
-        if change.access == Access.REPLACED and not is_edited:
-            return True
         # Such as a marker, or an entry of a cache that two workers have filled.
         is_new = change.old_version is None and (change.access == Access.REWRITTEN or not change.size_bytes)
         may_be_equal = is_new or change.access == Access.REPLACED or self.sent is None
         if may_be_equal and change.action == Action.WRITE and _has_content(path, status, change, content):
             return False
+        # What a call removes, it has usually read, perhaps with compiled code.
+        if change.access == Access.REPLACED and change.action != Action.REMOVE and not is_edited:
+            return True
         raise _Conflict(self._explain(change, version, is_edited=is_edited))
 
     def _version_of(self, path: Path, status: os.stat_result) -> str | None:
@@ -155,14 +216,14 @@ class Destination:
             return "is here already, with other content than the call has left; attach from an empty folder"
         if version not in (None, SENT_VERSION):
             return (
-                "was changed by two calls, whose changes cannot be combined; "
+                "was changed by two calls on different workers, or before and after an interruption of one; "
                 "give each call a file of its own, or return the data"
             )
         if is_edited:
             return "was edited here while the call ran, and stays as it is; submit the call again with a new executor"
         if change.old_version is None:
             return (
-                "was not sent to the worker, and the call would perhaps have added to it; "
+                "was not sent to the worker, and the call would perhaps have added to it or left it alone; "
                 "remove it first, or send it with Options(upload=['PATH:PATH'])"
             )
         return "is another version here than the call has changed; submit the call again with a new executor"
@@ -175,6 +236,15 @@ class Destination:
         steps = [step for step in Path(change.path).parts if step not in ("..", Path(change.path).anchor)]
         _write(change, content, folder.joinpath(*steps))
         return folder
+
+
+def _with_content(changes: list[Change], contents: IO[bytes], offset: int) -> Iterator[Change]:
+    """Moves `contents` to that of each change, and in the end behind them all."""
+    for change in changes:
+        contents.seek(offset)
+        yield change
+        offset += change.size_bytes
+    contents.seek(offset)
 
 
 def _changed_ns(status: os.stat_result) -> int:

@@ -14,14 +14,16 @@ from typing import Any
 
 from ._errors import HeadroomError
 from ._file_changes import Access
+from ._stale_files import LIBRARY_FOLDER
 
-EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename"))
+PROGRAM_EVENTS = frozenset(("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork"))
+EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename", *PROGRAM_EVENTS))
 # A further file counts as modified.
 MAX_NOTED_FILES = 200_000
 # Compiled code writes these, so no event shows that it never appends.
 ALWAYS_WRITTEN_WHOLE = re.compile(r"(^|/)catboost_info/|\.(cbm|ckpt|onnx|pt|pth|safetensors|ubj|jpg|png)$")
-# Pillow asks whether a file exists only to remove it after an error.
-IGNORED_CHECKER = "PIL.Image"
+# Pillow asks whether a file exists only to remove it after an error, and `makedirs` and `copy` only to make it.
+IGNORED_CHECKERS = ("PIL.Image", "os", "shutil")
 LOG_FILE = re.compile(r"std(out|err)(\.\d+)?")
 
 
@@ -36,17 +38,28 @@ class FileAccesses:
     def __init__(self, sandbox: str) -> None:
         self._prefix = sandbox + "/"
         self._seen: set[str] = set()
+        self._listed: set[str] = set()
+        # What the call has missed, and the folders of that.
+        self._missed: set[str] = set()
         self._written: dict[str, Access] = {}
+        self._has_started_program = False
 
     def take(self) -> dict[str, Access]:
-        """The files that may have been written since the last time, by their paths in the sandbox."""
-        written = self._written
-        seen = self._seen
-        self._written = {}
+        """The files that may have been used since the last time, by their paths in the sandbox."""
+        self._has_started_program = False
+        if not (self._seen or self._listed or self._written):
+            return {}
+        read = dict.fromkeys((name for name in list(self._seen) if "__pycache__" not in name), Access.READ)
+        accesses = dict.fromkeys(self._listed, Access.LISTED) | read | self._written
         self._seen = set()
-        # Such as a checkpoint from which the call would have gone on.
-        looked_for = dict.fromkeys(filter(ALWAYS_WRITTEN_WHOLE.search, list(seen)), Access.REWRITTEN)
-        return looked_for | written
+        self._listed = set()
+        self._missed = set()
+        self._written = {}
+        return accesses
+
+    def note_listing(self, pattern: str) -> None:
+        if (name := self._name_of(pattern)) and len(self._listed) < MAX_NOTED_FILES:
+            self._listed.add(name)
 
     def on_event(self, event: str, arguments: tuple[Any, ...]) -> None:
         if event == "open":
@@ -55,6 +68,8 @@ class FileAccesses:
                 self._note_read(path)
             else:
                 self._note_write(path, is_whole=bool(flags & os.O_TRUNC))
+        elif event in PROGRAM_EVENTS:
+            self._has_started_program = True
         elif event == "os.rename":
             self._note_read(arguments[0])
             self._note_write(arguments[1], is_whole=True)
@@ -65,19 +80,19 @@ class FileAccesses:
 
     def watch_existence_checks(self) -> None:
         """They have no audit event. A call that misses a file often starts a new one, where it would have added."""
-        for name in ("exists", "isfile"):
+        for name in ("exists", "isfile", "isdir"):
             check = self._noting(getattr(os.path, name))
             for module in (genericpath, os.path):
                 setattr(module, name, check)
-        for name in ("exists", "is_file"):
+        for name in ("exists", "is_file", "is_dir"):
             setattr(pathlib.Path, name, self._noting(getattr(pathlib.Path, name)))
 
     def _noting(self, check: Callable[..., bool]) -> Callable[..., bool]:
         @functools.wraps(check)
         def noting_check(path: object, **named: object) -> bool:
             exists = check(path, **named)
-            if not exists and sys._getframe(1).f_globals.get("__name__") != IGNORED_CHECKER:
-                self._note_read(path)
+            if not exists and sys._getframe(1).f_globals.get("__name__") not in IGNORED_CHECKERS:
+                self._note_missing(path)
             return exists
 
         return noting_check
@@ -86,13 +101,31 @@ class FileAccesses:
         if (name := self._name_of(path)) and len(self._seen) < MAX_NOTED_FILES:
             self._seen.add(name)
 
+    def _note_missing(self, path: object) -> None:
+        name = self._name_of(path)
+        # It may only be of another kind.
+        if name and "\0" not in name and not os.access(self._prefix + name, os.F_OK):
+            self._note_read(path)
+            if len(self._missed) < MAX_NOTED_FILES:
+                self._missed.update((name, os.path.dirname(name)))
+
+    def _may_have_looked_at(self, name: str) -> bool:
+        if name in self._seen or len(self._seen) >= MAX_NOTED_FILES:
+            return True
+        if LIBRARY_FOLDER.search(name):
+            return False
+        if self._has_started_program and "\0" not in name and os.access(self._prefix + name, os.F_OK):
+            return True
+        # The call may have chosen a folder because it seemed to be free.
+        return any(str(folder) in self._missed for folder in pathlib.PurePosixPath(name).parents)
+
     def _note_write(self, path: object, *, is_whole: bool) -> None:
         name = self._check_writable(path)
         if not name or name in self._written or len(self._written) >= MAX_NOTED_FILES:
             return
         if not is_whole:
             self._written[name] = Access.MODIFIED
-        elif name in self._seen or len(self._seen) >= MAX_NOTED_FILES:
+        elif self._may_have_looked_at(name):
             self._written[name] = Access.REWRITTEN
         else:
             self._written[name] = Access.REPLACED

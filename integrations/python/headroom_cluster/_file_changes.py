@@ -3,7 +3,7 @@
 import enum
 import json
 import os
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import IO
 
 from ._errors import HeadroomError
@@ -38,6 +38,10 @@ class Access(enum.IntEnum):
     """The call has read the file or asked whether it exists, and has then written all of it."""
     MODIFIED = 3
     """The call has appended to the file or changed a part of it, or it is not known what it has done."""
+    READ = 4
+    """The call has read the file or has missed it, and has not written it."""
+    LISTED = 5
+    """The call has listed a folder. The last step of the path is a pattern for the names that it has looked for."""
 
 
 @dataclass(frozen=True)
@@ -61,13 +65,16 @@ class Manifest:
     changes: list[Change]
     problem: str = ""
     """Why the files cannot be sent."""
+    worker: str = ""
+    read_paths: list[str] = field(default_factory=list)
+    listed_patterns: list[str] = field(default_factory=list)
 
     def write(self, file: IO[bytes]) -> None:
         write_frame(file, Kind.FILES, json.dumps(asdict(self)).encode())
 
     @staticmethod
     def read(file: IO[bytes]) -> "Manifest | None":
-        """`None`: the call has changed nothing, so its result begins with a pickle."""
+        """`None`: the call has used no file, so its result begins with a pickle."""
         first = file.read(1)
         file.seek(0)
         if first != bytes([Kind.FILES]):
@@ -76,7 +83,7 @@ class Manifest:
         changes = [
             Change(**{**it, "action": Action(it["action"]), "access": Access(it["access"])}) for it in fields["changes"]
         ]
-        return Manifest(changes, fields["problem"])
+        return Manifest(**{**fields, "changes": changes})
 
 
 def copy_content(change: Change, source: IO[bytes], target: IO[bytes]) -> None:

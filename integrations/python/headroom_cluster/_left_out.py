@@ -4,6 +4,7 @@ Opening such a file fails by itself. But `glob` and `os.walk` take a missing fol
 that a folder is partial. Python's audit events report these searches, whichever module makes them.
 """
 
+import enum
 import fnmatch
 import glob
 import os
@@ -24,6 +25,13 @@ PATH_PACKAGES = ("os", "pathlib", "glob")
 IMPORT_PACKAGES = ("importlib", "_frozen_importlib_external", "pkgutil")
 
 
+class _Lister(enum.Enum):
+    CALL = enum.auto()
+    GLOB = enum.auto()
+    """Its pattern was checked."""
+    IMPORT = enum.auto()
+
+
 @dataclass
 class _Node:
     children: dict[str, "_Node"] = field(default_factory=dict)
@@ -35,6 +43,8 @@ class LeftOutFiles:
     """`paths` are absolute or relative to the sandbox. Those of folders end with a slash."""
 
     def __init__(self, sandbox: str, paths: Iterable[str]) -> None:
+        # What the last glob looks for in each folder that it lists.
+        self._glob_names = "*"
         self._sandbox = sandbox
         self._root = _Node()
         for path in paths:
@@ -44,18 +54,31 @@ class LeftOutFiles:
             node.is_left_out = True
             node.is_folder = path.endswith("/")
 
-    def check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
+    def check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> str | None:
+        """Returns the folder that the call lists, with a pattern for the names that it looks for."""
         try:
             search = _search_of(event, arguments)
             if search is None:
-                return
+                return None
             folder = os.path.abspath(search.folder)
         except (OSError, TypeError):
             # The function itself reports a wrong argument, or a working directory that is gone.
-            return
+            return None
+        if event not in LISTING_EVENTS:
+            above, names = os.path.split(search.pattern)
+            self._glob_names = "*" if glob.has_magic(above) or not names else names
+            self._check_sent(folder, search)
+            return None
+        lister = self._lister(folder, caller)
+        if lister == _Lister.CALL:
+            self._check_sent(folder, search)
+            return os.path.join(folder, "*")
+        return os.path.join(folder, self._glob_names) if lister == _Lister.GLOB else None
+
+    def _check_sent(self, folder: str, search: "_Search") -> None:
         pattern = os.path.normpath(os.path.join(glob.escape(folder), search.pattern))
         missing = next(_missing(self._root, "/", PurePosixPath(pattern).parts[1:]), None)
-        if missing is None or (event in LISTING_EVENTS and self._is_harmless_listing(folder, caller)):
+        if missing is None:
             return
         if PurePosixPath(missing).is_relative_to(self._sandbox):
             name = os.path.relpath(missing, self._sandbox)
@@ -65,17 +88,16 @@ class LeftOutFiles:
             )
         raise HeadroomError(f"the call searches {missing}, which only its caller has; use a relative path")
 
-    def _is_harmless_listing(self, folder: str, caller: FrameType | None) -> bool:
+    def _lister(self, folder: str, caller: FrameType | None) -> _Lister:
         while caller and _package_of(caller) in PATH_PACKAGES:
             if _package_of(caller) == "glob" or caller.f_code.co_name in ("glob", "rglob"):
-                # The pattern was checked.
-                return True
+                return _Lister.GLOB
             caller = caller.f_back
         if caller is None or _package_of(caller) in IMPORT_PACKAGES:
-            return True
+            return _Lister.IMPORT
         is_users_code = _package_of(caller) == "__main__" or caller.f_code.co_filename.startswith(self._sandbox)
         # Libraries look for plug-ins there.
-        return folder in sys.path and not is_users_code
+        return _Lister.IMPORT if folder in sys.path and not is_users_code else _Lister.CALL
 
 
 @dataclass(frozen=True)

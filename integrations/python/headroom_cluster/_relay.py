@@ -372,7 +372,7 @@ class Relay:
         try:
             changes = self._sandbox.take_changes()
             if not changes:
-                return Result(outcome, values)
+                return Result(outcome, self._sandbox.pack([], accesses, values) if accesses else values)
             if path := next((it.path for it in changes if it.path in unfinished), None):
                 raise HeadroomError(
                     f"the call has returned while `{unfinished[path]}` was still writing {path}; "

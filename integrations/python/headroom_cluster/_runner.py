@@ -75,8 +75,8 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
         for stream in (sys.stdout, sys.stderr):
             with suppress(Exception):
                 stream.flush()
-        if written := accesses.take():
-            write_frame(answers, Kind.FILE_ACCESSES, json.dumps(written).encode())
+        if used := accesses.take():
+            write_frame(answers, Kind.FILE_ACCESSES, json.dumps(used).encode())
         if _has_children():
             write_frame(answers, Kind.HAS_CHILDREN, b"")
         write_frame(answers, kind, result.getbuffer())
@@ -99,10 +99,10 @@ def _audit(left_out: LeftOutFiles, accesses: FileAccesses) -> None:
     def on_event(event: str, arguments: tuple[Any, ...]) -> None:
         if event not in events:
             return
-        if event in _left_out.EVENTS:
-            left_out.check(event, arguments, sys._getframe().f_back)
-        else:
+        if event not in _left_out.EVENTS:
             accesses.on_event(event, arguments)
+        elif listing := left_out.check(event, arguments, sys._getframe().f_back):
+            accesses.note_listing(listing)
 
     sys.addaudithook(on_event)
 

@@ -63,6 +63,7 @@ class Sandbox:
         self._root = os.getcwd()
         self._start_folder = start_folder
         self._watch = FolderWatch(self._root)
+        self._worker = uuid.uuid4().hex
         self._tree: _Folder = {}
         self._newest_change_ns = 0
         self._version = SENT_VERSION
@@ -89,7 +90,17 @@ class Sandbox:
     def pack(self, changes: list[Change], accesses: Mapping[str, int], values: bytes | IO[bytes]) -> bytes | IO[bytes]:
         """Puts the files in front of a call's values. Raises `HeadroomError` if they cannot reach the caller."""
         _check_limits(changes)
-        manifest = Manifest([self._for_caller(change, accesses) for change in changes])
+        manifest = Manifest(
+            [self._for_caller(change, accesses) for change in changes],
+            worker=self._worker,
+            read_paths=[self._from_start(path) for path, access in accesses.items() if access == Access.READ],
+            listed_patterns=[self._from_start(path) for path, access in accesses.items() if access == Access.LISTED],
+        )
+        if not changes and isinstance(values, bytes):
+            head = io.BytesIO()
+            manifest.write(head)
+            if head.tell() + len(values) <= MAX_INLINE_BYTES:
+                return head.getvalue() + values
         file = tempfile.TemporaryFile(dir=".")
         manifest.write(file)
         for change in changes:
@@ -108,12 +119,17 @@ class Sandbox:
 
     def _for_caller(self, change: Change, accesses: Mapping[str, int]) -> Change:
         access = Access(accesses.get(change.path, Access.MODIFIED))
-        is_whole = change.path not in accesses and ALWAYS_WRITTEN_WHOLE.search(change.path)
-        if is_whole or change.action == Action.LINK:
+        is_whole = ALWAYS_WRITTEN_WHOLE.search(change.path)
+        if change.action == Action.LINK or (is_whole and change.path not in accesses):
             access = Access.REPLACED
+        elif access in (Access.READ, Access.LISTED):
+            # Such as a checkpoint from which the call would have gone on.
+            access = Access.REWRITTEN if is_whole else Access.MODIFIED
         target = self._relative_target(change) if change.action == Action.LINK else ""
-        path = posixpath.relpath(f"/{change.path}", f"/{self._start_folder}")
-        return replace(change, path=path, access=access, link_target=target)
+        return replace(change, path=self._from_start(change.path), access=access, link_target=target)
+
+    def _from_start(self, path: str) -> str:
+        return posixpath.relpath(f"/{path}", f"/{self._start_folder}")
 
     def _relative_target(self, link: Change) -> str:
         folder = Path(self._root, link.path).parent
@@ -158,11 +174,11 @@ class Sandbox:
         if old is not None and kind != (stat.S_IFDIR if isinstance(old, dict) else stat.S_IFMT(old.mode)):
             yield from _removals(path, folder.pop(name))
             old = None
-        if kind == stat.S_IFDIR:
+        if status and kind == stat.S_IFDIR:
             if not isinstance(old, dict):
                 old = {}
                 folder[name] = old
-                yield Change(path, Action.MAKE_FOLDER)
+                yield Change(path, Action.MAKE_FOLDER, new_mode=status.st_mode & 0o777)
             yield from self._compare_folder(path, old)
         elif status and kind in (stat.S_IFREG, stat.S_IFLNK) and not isinstance(old, dict):
             if old is None or path in self._written or (old.stamp, old.mode) != (stamp_of(status), status.st_mode):
