@@ -56,7 +56,7 @@ pub(crate) const SUITES: &[Suite] = &[
     suite("images", "runs an image of Debian with Python, and its guide",
         python::run_images, &[Debootstrap, Micromamba, PythonVenv]),
     suite("notebook", "runs scikit-learn, Jupyter and CPython's tests with the Python client; 25 minutes",
-        python::run_notebook, &[Apt, Chromium, PythonVenv]),
+        python::run_notebook, &[Apt, Chromium, Node, PythonVenv]),
     suite("compose", "compares containers with those of Docker Compose",
         compose::run, &[Micromamba]),
     suite("web-ui", "uses the web UI in a browser; screenshots go to target/tmp/screenshots",
