@@ -236,6 +236,10 @@ impl OutputSink {
         OutputSink { prefix: Some(prefix), ..self }
     }
 
+    pub(crate) const fn has_prefix(&self) -> bool {
+        self.prefix.is_some()
+    }
+
     pub(crate) fn write(&mut self, data: &[u8]) -> io::Result<()> {
         if data.is_empty() {
             return Ok(());

@@ -131,9 +131,9 @@ async fn attach(
     let events = EventWriter::new(output, args.verbose, &plan.task_id);
     let (name, detach) = (&plan.task_id, plan.mode == Mode::Detached);
     let max_restarts = plan.job.gang.as_ref().map(|gang| gang.max_restarts);
-    let resumes = plan.policy.checkpoint.is_some() || plan.policy.always;
+    let is_log = output.is_joined() || plan.policy.checkpoint.is_some() || plan.policy.always;
     let options =
-        Options { name, detach, max_restarts, resumes, timeout: args.timeout, away: args.away };
+        Options { name, detach, max_restarts, is_log, timeout: args.timeout, away: args.away };
     let mut attachment = Attachment::new(client, &events, options, signals);
     let running = attachment.running();
     let ended = tokio::select! {

@@ -6,6 +6,7 @@ mod follow;
 mod repeated_output;
 mod shared_output;
 mod signal_forwarding;
+mod stdout_file;
 
 use std::future::pending;
 use std::io;
@@ -46,8 +47,8 @@ pub(crate) struct Options<'a> {
     pub(crate) detach: bool,
     /// Set for a gang.
     pub(crate) max_restarts: Option<u32>,
-    /// An attempt goes on from the one before it, by a checkpoint or as a service.
-    pub(crate) resumes: bool,
+    /// The output has error messages too, or an attempt goes on from the one before it. So each one's is written whole.
+    pub(crate) is_log: bool,
     /// How long the tasks may wait for resources.
     pub(crate) timeout: Option<Duration>,
     /// How long this command waits for an allocator that is away.
@@ -230,7 +231,7 @@ impl<'a> Attachment<'a> {
         if was_launched && !self.attempts.is_launched() {
             self.begin_to_wait();
         }
-        if self.attempts.has_run && self.options.max_restarts.is_none() {
+        if self.attempts.has_run {
             self.place_by = None;
         }
         None

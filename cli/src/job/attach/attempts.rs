@@ -2,7 +2,6 @@
 //! updates, so this compares records with what it has seen.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
 
 use headroom_proto::v1::{
     JobRecord, MpiAbort, Reason, TaskAttempt, TaskRecord, TaskState, Verdict,
@@ -10,8 +9,8 @@ use headroom_proto::v1::{
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::Options;
 use super::follow::{Follower, Followers, Repeats};
+use super::{Options, stdout_file};
 use crate::client::Client;
 use crate::exit;
 use crate::job::print::EventWriter;
@@ -50,7 +49,7 @@ pub(super) struct Attempts {
 
 impl Attempts {
     pub(super) fn new(client: &Client, events: &EventWriter, options: &Options<'_>) -> Self {
-        let shows_attempts = events.is_json() || options.resumes || io::stdout().is_terminal();
+        let shows_attempts = events.is_json() || options.is_log || stdout_file::is_device();
         let repeats = if shows_attempts { Repeats::Written } else { Repeats::Skipped };
         Self {
             client: client.clone(),

@@ -1,4 +1,4 @@
-//! After an interruption, the next attempt writes its standard output from the beginning. A file or pipe must get each
+//! After an interruption, the next attempt writes its standard output from the beginning. A pipe must get each
 //! byte once, and cannot take back what it has.
 
 use crc32fast::Hasher;
@@ -6,7 +6,7 @@ use crc32fast::Hasher;
 /// What all attempts of a task have written together.
 #[derive(Debug, Default)]
 pub(super) struct Written {
-    bytes: usize,
+    pub(super) bytes: usize,
     checksum: u32,
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::repeated_output::{Position, Written};
+use super::stdout_file::FileStart;
 use crate::log_reader::OutputSink;
 
 #[derive(Clone, Debug)]
@@ -14,6 +15,8 @@ pub(super) struct SharedOutput(Arc<Mutex<State>>);
 struct State {
     sink: OutputSink,
     written: Written,
+    /// Set if what was written can be taken back.
+    file_start: Option<FileStart>,
     /// The number of the latest attempt, and its position.
     attempt: usize,
     position: Position,
@@ -21,8 +24,14 @@ struct State {
 
 impl SharedOutput {
     pub(super) fn new(sink: OutputSink) -> Self {
-        let state =
-            State { sink, written: Written::default(), attempt: 0, position: Position::default() };
+        let file_start = if sink.has_prefix() { None } else { FileStart::here() };
+        let state = State {
+            sink,
+            written: Written::default(),
+            file_start,
+            attempt: 0,
+            position: Position::default(),
+        };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -39,6 +48,12 @@ impl SharedOutput {
         if attempt > state.attempt {
             state.attempt = attempt;
             state.position = Position::default();
+            if let Some(start) = state.file_start
+                && state.written.bytes > 0
+                && start.take_back(state.written.bytes)?
+            {
+                state.written = Written::default();
+            }
         }
         state.sink.write(state.position.advance(&mut state.written, data))
     }

@@ -20,6 +20,8 @@ use headroom_allocator_core::{tasks::Reason, time_use::TimeUse};
 const MAX_UNSTARTABLE_ON: usize = 5;
 /// A shorter freeze explains no failure.
 const MIN_PAUSE_MS: u64 = 5_000;
+/// A rank is killed as soon as another one has given up on it, which cuts its freeze short.
+const MIN_PEER_PAUSE_MS: u64 = 1_000;
 const LOST_PROCESS: &str = "the kernel killed one of its processes for lack of memory";
 const SETUP_FAILED: &str = "it could not prepare its program; its error output has the reason";
 
@@ -33,9 +35,13 @@ pub(super) fn judge_current(
 ) {
     let memory = lent_sizes::exited(job, cx, position, attempt, growth);
     let is_wanted = job.is_live() && job.tasks.get(position).stop.is_none();
+    let min_pause_ms = match attempt.reason {
+        Reason::KilledByFramework => MIN_PEER_PAUSE_MS,
+        _ => MIN_PAUSE_MS,
+    };
     let findings = Findings {
         memory,
-        was_frozen: frozen_ms(attempt) >= MIN_PAUSE_MS && !job.spec().task(position).no_requeue,
+        was_frozen: frozen_ms(attempt) >= min_pause_ms && !job.spec().task(position).no_requeue,
         has_peers: job.spec().gang.is_some() && is_wanted,
         was_starved: was_starved(job, attempt),
         has_untried_node: attempt.reason == Reason::LaunchFailed

@@ -239,19 +239,28 @@ fn an_owners_pause_fails_neither_a_task_nor_its_gang() {
 fn a_foreground_run_writes_each_byte_once_or_fails() {
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.laptop.shell("ann");
-    let start = |name: &str, first_line: &str| {
+    let start = |name: &str, first_line: &str, redirection: &str| {
         let script =
             format!("echo {first_line}; [ $HEADROOM_ATTEMPT != 1 ] || sleep 600; echo end");
-        let run = ann.spawn(&format!("headroom run sh -c '{script}' > {name}"));
-        ann.until(&format!("test -s {name}"));
+        let run = ann.spawn(&format!(
+            "set -o pipefail; {{ echo title; headroom run -n {name} sh -c '{script}'; }} {redirection}"
+        ));
+        ann.until(&format!("headroom logs {name} | grep ."));
         run
     };
-    let same = start("same", "begin");
-    let other = start("other", "$HEADROOM_ATTEMPT");
+    let same = start("same", "begin", "| cat > same");
+    let piped = start("piped", "$HEADROOM_ATTEMPT", "| cat > piped");
+    let appended = start("appended", "$HEADROOM_ATTEMPT", ">> appended");
+    let file = start("file", "$HEADROOM_ATTEMPT", "> file");
+    let discarded = start("discarded", "$HEADROOM_ATTEMPT", "> /dev/null");
+    let log = start("log", "$HEADROOM_ATTEMPT", "> log 2>&1");
+    ann.until("[ $(cat same piped appended file | wc -l) = 8 ]");
     cluster.operator().out("headroom lending off; headroom lending on");
-    assert_eq!((same.done().code, ann.out("cat same").as_str()), (0, "begin\nend"));
-    let other = other.done();
-    assert!(other.code == 125 && other.err.contains("interrupted attempt"), "{other:?}");
+    assert_eq!([same, file, discarded, log].map(|run| run.done().code), [0; 4]);
+    assert_eq!(ann.out("cat same file | xargs"), "title begin end title 2 end");
+    for mixed in [piped.done(), appended.done()] {
+        assert!(mixed.code == 125 && mixed.err.contains("interrupted attempt"), "{mixed:?}");
+    }
 }
 
 #[test]
@@ -259,9 +268,10 @@ fn a_foreground_gang_starts_again_and_writes_each_line_once() {
     let Some(cluster) = ReferenceCluster::start() else { return };
     let ann = cluster.laptop.shell("ann");
     let script = r#"printf "first\nsec"; [ $HEADROOM_ATTEMPT != 1 ] || sleep 600; echo ond"#;
-    let gang = ann.spawn(&format!("headroom gang -n 2 --name ranks sh -c '{script}' > lines"));
+    let gang = ann
+        .spawn(&format!("headroom gang -n 2 --timeout 20s --name ranks sh -c '{script}' > lines"));
     ann.until("[ $(grep -c first lines) = 2 ]");
-    cluster.operator().out("headroom lending off; headroom lending on");
+    cluster.operator().out("headroom lending off; sleep 21; headroom lending on");
     let gang = gang.done();
     assert!(gang.code == 0 && gang.err.contains("starting again"), "{gang:?}");
     assert_eq!(ann.out("sort lines"), "[0] first\n[0] second\n[1] first\n[1] second");
