@@ -277,6 +277,11 @@ impl ContainerSpec {
         self.job.as_ref().map_or(&[], |job| &job.outputs)
     }
 
+    /// Whether its user has sent files with it, or fetches some from it.
+    pub(crate) fn has_users_files(&self) -> bool {
+        !self.results().is_empty() || self.uris.iter().any(Uri::is_input)
+    }
+
     pub(crate) fn hosts_file(&self) -> Option<&PathBuf> {
         self.job.as_ref()?.hosts_file.as_ref()
     }

@@ -4,6 +4,8 @@
 //! The task owns its sandbox. It may remove the copy, or have a file of its own by that name. Then the
 //! supervisor leaves the sandbox alone, and readers get the other file. If the copy is whole when the
 //! task ends, it is all that stays.
+//!
+//! Among a user's files, `*` would match the copy. So a task with inputs or results gets it only when it has exited.
 
 use super::{
     Cuts, Pace, Rotation,
@@ -66,16 +68,22 @@ impl Outputs {
             let id = place.as_ref().map(|(_, id)| id.as_str()).unwrap_or_default();
             let mut kept_later = own_dir.clone().map(|dir| (dir, kept_name(id, name)));
             // Most tasks of a batch leave an output empty, and a file costs as much as their start.
-            let kept = kept_later.take_if(|_| !shares_container(id)).and_then(create_kept);
+            let wants_copy = !launch.spec.has_users_files();
+            let kept =
+                kept_later.take_if(|_| !shares_container(id) || !wants_copy).and_then(create_kept);
             let access = Access { owner, mode: SHOWN };
-            let shown = match Series::create(Arc::clone(&sandbox), name.to_owned(), access) {
-                Ok(shown) => Some(shown),
+            let copy = (wants_copy || kept.is_none())
+                .then(|| Series::create(Arc::clone(&sandbox), name.to_owned(), access));
+            let shown = match copy.transpose() {
+                Ok(shown) => shown,
                 // A volume of the task has this name.
                 Err(error) if kept.is_some() && error.kind() == io::ErrorKind::AlreadyExists => {
                     None
                 }
                 Err(error) => return Err(error),
             };
+            let shown_later =
+                (!wants_copy && kept.is_some()).then(|| (Arc::clone(&sandbox), access));
             let (rotation, place) = (launch.rotation, place.clone());
             let (pace, times, length, cut, lost) = Default::default();
             Ok(Files {
@@ -85,6 +93,7 @@ impl Outputs {
                 kept,
                 kept_later,
                 shown,
+                shown_later,
                 pace,
                 times,
                 length,
@@ -170,6 +179,8 @@ struct Files {
     kept_later: Option<(Arc<OwnedFd>, String)>,
     /// The copy in the sandbox, until the task changes it.
     shown: Option<Series>,
+    /// The sandbox, if it gets the files at the end.
+    shown_later: Option<(Arc<OwnedFd>, Access)>,
     /// Of a task that started on lent resources.
     pace: Option<Pace>,
     times: TimeWriter,
@@ -308,7 +319,9 @@ impl Files {
         self.kept_later.take_if(|_| is_copied);
         self.keep();
         let Some(kept) = self.kept.take() else { return };
-        if !is_copied {
+        let link =
+            |(sandbox, access): (Arc<OwnedFd>, _)| kept.link(&sandbox, self.name, access).is_ok();
+        if !is_copied && !self.shown_later.take().is_some_and(link) {
             return;
         }
         if self.cut == 0 {

@@ -3,8 +3,8 @@
 use nix::{
     errno::Errno,
     fcntl::{AtFlags, OFlag, openat, renameat},
-    sys::stat::{FileStat, Mode, fstat, fstatat},
-    unistd::{Gid, Uid, UnlinkatFlags, fchown, unlinkat},
+    sys::stat::{FileStat, Mode, fchmod, fstat, fstatat},
+    unistd::{Gid, Uid, UnlinkatFlags, fchown, linkat, unlinkat},
 };
 use std::{
     collections::VecDeque,
@@ -20,6 +20,13 @@ use std::{
 pub(super) struct Access {
     pub(super) owner: Option<(Uid, Gid)>,
     pub(super) mode: Mode,
+}
+
+impl Access {
+    fn grant(self, file: &File) -> nix::Result<()> {
+        fchmod(file, self.mode)?;
+        self.owner.map_or(Ok(()), |(uid, gid)| fchown(file, Some(uid), Some(gid)))
+    }
 }
 
 /// The files, which this process keeps open: others can rename or replace them at any time. It never
@@ -111,6 +118,24 @@ impl Series {
             rename(&self.name(at - 1), &self.name(at));
         }
         rename(new, &self.name);
+    }
+
+    /// Gives all files names in another directory, or none if one of those is taken. Only for a series whose own
+    /// directory no task can reach.
+    pub(super) fn link(&self, dir: &OwnedFd, name: &str, access: Access) -> nix::Result<()> {
+        let parts = [&self.newest].into_iter().chain(&self.older);
+        for (at, part) in parts.enumerate() {
+            let linked = access.grant(&part.file).and_then(|()| {
+                linkat(&self.dir, &*self.name(at), dir, &*numbered(name, at), AtFlags::empty())
+            });
+            if linked.is_err() {
+                for earlier in 0..at {
+                    let _ = unlinkat(dir, &*numbered(name, earlier), UnlinkatFlags::NoRemoveDir);
+                }
+                return linked;
+            }
+        }
+        Ok(())
     }
 
     /// Removes all files, whoever has renamed them meanwhile.
