@@ -159,7 +159,7 @@ pub(super) fn preempted(job: Option<&Job>, ended: &EndedTask, now: Now) -> Event
     };
     let (number, summary) = job.map_or((0, &foreign), |job| (job.number(), job.summary()));
     let launch = job.and_then(|job| job.launches.get(&ended.task.handle));
-    let first_task = job.and_then(|_| batch::first_task(&ended.task.name));
+    let first_task = job.and_then(|job| batch::first_task_in(job, &ended.task.name));
     let task_id = launch.map(|launch| launch.task_id.as_str()).or(first_task);
     let task_id = task_id.unwrap_or(&ended.task.name).to_owned();
     EventRecord {

@@ -36,6 +36,12 @@ impl Ending {
         self.time_limit = max_completion_ms.map(|ms| now + Duration::from_millis(ms));
     }
 
+    /// When the supervisor has to request the end, unless somebody has done so.
+    #[must_use]
+    pub fn time_limit(&self) -> Option<Time> {
+        self.time_limit.filter(|_| !self.is_requested())
+    }
+
     /// Requests the end, for the supervisor's own `cause` or for the agent. Returns whether this is the
     /// first request: the processes must be asked to end. A later one can only shorten the grace period.
     pub fn request(&mut self, now: Time, grace: Duration, cause: Option<EndCause>) -> bool {

@@ -19,6 +19,7 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     termination::{EndCause, Ending},
 };
+use headroom_allocator_core::time::Time;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
@@ -87,8 +88,6 @@ pub(super) struct Watch {
     /// Who else than the agent has requested the end.
     requested_by: Option<String>,
     checks: Option<Checks>,
-    /// The end of the task's time limit.
-    overdue: Option<Instant>,
     /// Of a lent task: when it looks for the end of the lending hours.
     next_hours_check: Option<Instant>,
     fence: Option<Fence>,
@@ -142,7 +141,6 @@ impl Watch {
             ending: Ending::default(),
             requested_by: None,
             checks: None,
-            overdue: None,
             fetching: false,
             spare: None,
             image: None,
@@ -425,6 +423,7 @@ impl Watch {
         // Once the grace period has ended, processes are left that survive SIGKILL.
         let kill = grace.or(self.ending.is_requested().then_some(RETRY));
         let kill = kill.and_then(|pause| present.checked_add(pause));
+        let time_limit = self.time_limit().and_then(|at| present.checked_add(at.since(now())));
         let checks = self.checks.as_ref().and_then(Checks::next);
         let batch = self.starting_until.filter(|_| self.has_executed);
         let fence = if self.has_executed { self.fence.as_ref() } else { None };
@@ -433,7 +432,7 @@ impl Watch {
             kill,
             checks,
             self.serving_until,
-            self.overdue,
+            time_limit,
             self.next_hours_check,
             paused,
             batch,
@@ -449,11 +448,16 @@ impl Watch {
         PollTimeout::try_from(wait + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX)
     }
 
+    /// That of the task that runs now. In a batch, the one before has had its own.
+    fn time_limit(&self) -> Option<Time> {
+        self.ending.time_limit().filter(|_| self.has_executed && self.outcome.is_none())
+    }
+
     /// Runs checks and enforces the time limit, unless the task is ending.
     fn monitor(&mut self) {
         if self.ending.is_requested() || self.outcome.is_some() {
             self.stop_monitoring();
-        } else if self.overdue.is_some_and(|at| at <= Instant::now()) {
+        } else if self.time_limit().is_some_and(|at| at <= now()) {
             self.end(Some(EndCause::Overdue));
         } else if let Some(checks) = &mut self.checks
             && checks.advance(&self.launch, &self.members)
@@ -463,7 +467,6 @@ impl Watch {
     }
 
     fn stop_monitoring(&mut self) {
-        self.overdue = None;
         if let Some(checks) = self.checks.take() {
             checks.end();
         }
@@ -492,10 +495,7 @@ impl Watch {
         }
         if self.outcome.is_none() && !self.fetching {
             self.has_executed = true;
-            let most_ms = self.launch.spec.monitoring.max_completion_ms;
-            self.ending.note_start(now(), most_ms);
-            let most = most_ms.map(Duration::from_millis);
-            self.overdue = most.and_then(|most| Instant::now().checked_add(most));
+            self.ending.note_start(now(), self.launch.spec.monitoring.max_completion_ms);
             self.checks = Checks::new(&self.dir, &self.launch);
         }
     }

@@ -24,11 +24,10 @@ pub(super) async fn why(
     subject: String,
 ) -> Result<v1::WhyAnswer, Status> {
     let (viewer, named) = (rights.viewer(""), subject.clone());
-    let of_job =
-        driver.query_jobs(move |state, jobs, now| match jobs.engine.resolve(&viewer, &named) {
-            Err(error @ ResolveError::Ambiguous { .. }) => Err(error),
-            _ => Ok(of_job(state, &jobs.engine, now, (&viewer, &named))),
-        });
+    let of_job = driver.query_jobs(move |state, jobs, now| {
+        let selected = select(&jobs.engine, &viewer, &named)?;
+        Ok(selected.and_then(|it| of_job(state, &jobs.engine, now, (&viewer, &named), it)))
+    });
     let (of_job, file_hints) = of_job.await?.map_err(crate::api::jobs::unresolved)?.unzip();
     let is_job = of_job.is_some();
     let why = match of_job {
@@ -75,27 +74,38 @@ struct OfJob {
     explanation: Explanation,
 }
 
-/// What the engine says, if the subject is a job, its framework or one of its tasks. Nodes and other frameworks' tasks
-/// come before a finished job of their name. The hints are on its files.
+/// The job or task that the subject names, also by its framework's ID or name, and also if it is another user's.
+fn select(
+    engine: &Engine,
+    viewer: &Viewer,
+    subject: &str,
+) -> Result<Option<Selected>, ResolveError> {
+    let by_id = subject.parse().ok().and_then(|id| engine.of_framework(id));
+    if let Some(job) = by_id.filter(|job| viewer.sees(job.summary())) {
+        return Ok(Some(Selected { number: job.number(), task_id: None }));
+    }
+    let by_name = |name: &str| match engine.resolve(viewer, name) {
+        Err(ResolveError::OfOther { name, owner }) => {
+            Ok(engine.resolve(viewer, &format!("{owner}/{name}")).ok())
+        }
+        Err(error @ ResolveError::Ambiguous { .. }) => Err(error),
+        found => Ok(found.ok()),
+    };
+    match (by_name(subject)?, job_name(subject)) {
+        (None, Some(name)) => by_name(name),
+        (selected, _) => Ok(selected),
+    }
+}
+
+/// What the engine says of a job or task. Nodes and other frameworks' tasks come before a finished job of their name.
+/// The hints are on its files.
 fn of_job(
     state: &State,
     engine: &Engine,
     now: Now,
     (viewer, subject): (&Viewer, &str),
+    selected: Selected,
 ) -> Option<(OfJob, Vec<String>)> {
-    let by_name = |name: &str| match engine.resolve(viewer, name) {
-        Err(ResolveError::OfOther { name, owner }) => {
-            engine.resolve(viewer, &format!("{owner}/{name}")).ok()
-        }
-        found => found.ok(),
-    };
-    let by_id = subject
-        .parse()
-        .ok()
-        .and_then(|id| engine.of_framework(id))
-        .filter(|job| viewer.sees(job.summary()));
-    let by_id = by_id.map(|job| Selected { number: job.number(), task_id: None });
-    let selected = by_id.or_else(|| by_name(subject)).or_else(|| by_name(job_name(subject)?))?;
     let job = engine.job(selected.number)?;
     let is_other = || {
         state.agents.iter().any(|agent| agent.node.hostname == subject)

@@ -24,10 +24,7 @@ const EXIT_UNKNOWN: &str =
 
 /// The task that a launch begins with, and whether the launch is a batch.
 fn first_task<'a>(job: &Job, launch: &'a str) -> (&'a str, bool) {
-    let may_be_batch = job.summary().kind == crate::spec::Kind::Array;
-    batch::first_task(launch)
-        .filter(|_| may_be_batch)
-        .map_or((launch, false), |first| (first, true))
+    batch::first_task_in(job, launch).map_or((launch, false), |first| (first, true))
 }
 
 /// The tasks that name a launch. `is_new`: this leader has just ordered it, so a batch's tasks follow its first.

@@ -50,6 +50,7 @@ impl Engine {
         let lost: Vec<_> = self.uploads.agents_with_only_copy().filter(is_lost).collect();
         self.lost_results.deadlines.retain(|agent, _| lost.binary_search(agent).is_ok());
         let mut removed = Vec::new();
+        let mut overdue = Vec::new();
         for agent in lost {
             let next_deadline = now.time + RESULT_RETURN_TIME;
             let deadline = self.lost_results.deadlines.entry(agent).or_insert(next_deadline);
@@ -57,11 +58,22 @@ impl Engine {
                 let most = MAX_LOSSES_PER_STEP - removed.len();
                 removed.extend(self.uploads.results_on(agent).take(most));
             } else if now.time >= *deadline {
-                *deadline = next_deadline;
-                for (number, index) in self.uploads.results_on(agent).collect::<Vec<_>>() {
-                    self.note_loss(now, (number, index), &mut tasks);
+                let is_wanted = |(number, index): &(u64, usize)| {
+                    let job = self.jobs.get(number);
+                    job.is_some_and(|job| {
+                        job.results.get(*index).is_some_and(|it| may_repeat(job, it))
+                    })
+                };
+                let most = MAX_LOSSES_PER_STEP - overdue.len();
+                overdue.extend(self.uploads.results_on(agent).filter(is_wanted).take(most));
+                // The next step takes the rest.
+                if overdue.len() < MAX_LOSSES_PER_STEP {
+                    *deadline = next_deadline;
                 }
             }
+        }
+        for result in overdue {
+            self.note_loss(now, result, &mut tasks);
         }
         for (number, index) in removed {
             self.note_loss(now, (number, index), &mut tasks);

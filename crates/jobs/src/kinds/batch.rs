@@ -39,6 +39,12 @@ pub fn first_task(launch: &str) -> Option<&str> {
     number.parse::<u32>().ok().map(|_| first_task)
 }
 
+/// As [`first_task`], for a launch of this job. The task of another kind of job may have such a name.
+#[must_use]
+pub fn first_task_in<'a>(job: &Job, launch: &'a str) -> Option<&'a str> {
+    first_task(launch).filter(|_| job.summary().kind == crate::spec::Kind::Array)
+}
+
 /// A node names a task's run time only if it could run such tasks in a batch.
 pub(crate) fn note_run_time(job: &mut Job, attempt: &Attempt, run_ms: Option<u64>) {
     let Some(agent) = attempt.agent else { return };
