@@ -3,8 +3,10 @@
 mod deletion;
 mod foreground;
 mod inputs;
+mod lost_results;
 mod source;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,6 +41,8 @@ const CONCURRENCY: usize = 16;
 const SLOW_COPY: Duration = Duration::from_secs(10);
 /// Maximum number of missing results that are explained one by one.
 const MAX_EXPLAINED: usize = 20;
+/// How often the command copies again, because tasks were repeated whose results were lost meanwhile.
+const MAX_REPEATS: usize = 5;
 const MANIFEST: &str = "manifest.csv";
 
 /// Copy the result files of a job's tasks to this machine
@@ -112,6 +116,8 @@ struct Fetched {
     folder: PathBuf,
     /// For each task.
     missing: Vec<Vec<Missing>>,
+    /// The tasks whose results have not arrived from a node that had not uploaded them.
+    possibly_lost: Vec<TaskRecord>,
 }
 
 pub(super) async fn fetch(
@@ -126,6 +132,23 @@ pub(super) async fn fetch(
 }
 
 async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
+    let mut copied = BTreeSet::new();
+    let mut fetched = copy_once(args, client, &mut copied).await?;
+    for _ in 0..MAX_REPEATS {
+        if !lost_results::await_repeats(client, &fetched.job, &fetched.possibly_lost).await? {
+            break;
+        }
+        fetched = copy_once(args, client, &mut copied).await?;
+    }
+    Ok(fetched)
+}
+
+/// `copied`: the start IDs of the attempts whose results have all arrived.
+async fn copy_once(
+    args: &FetchArgs,
+    client: &Client,
+    copied: &mut BTreeSet<String>,
+) -> Result<Fetched, Failure> {
     let retries = Retries::default();
     let target = retries.call(|| job_client::get(client, job_client::named(&args.job))).await?;
     let mut tasks = retries.call(|| TaskPages::new(target.selector(), &[]).all(client)).await?;
@@ -202,14 +225,36 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
             source,
         })?;
     }
-    let (mut copies, mut missing) = (JoinSet::new(), Vec::new());
+    let mut copies = JoinSet::new();
+    let mut done = Vec::new();
     for (dir, task) in tasks {
-        if copies.len() >= CONCURRENCY {
-            missing.extend(copies.join_next().await.and_then(Result::ok));
+        if transfer.start_id(&task).is_some_and(|start_id| copied.contains(&start_id)) {
+            done.push((task, Vec::new()));
+            continue;
         }
-        copies.spawn(transfer.clone().run(task, folder.join(dir)));
+        if copies.len() >= CONCURRENCY {
+            done.extend(copies.join_next().await.and_then(Result::ok));
+        }
+        let transfer = transfer.clone();
+        let to = folder.join(dir);
+        copies.spawn(async move {
+            let missing = transfer.run(&task, &to).await;
+            (task, missing)
+        });
     }
-    missing.extend(copies.join_all().await);
+    done.extend(copies.join_all().await);
+    let mut missing = Vec::new();
+    let mut possibly_lost = Vec::new();
+    for (task, of_task) in done {
+        if of_task.is_empty() {
+            copied.extend(transfer.start_id(&task));
+        } else if transfer.choice == Choice::Results
+            && lost_results::is_at_risk(&task, transfer.kind)
+        {
+            possibly_lost.push(task);
+        }
+        missing.push(of_task);
+    }
     // In most gangs, one rank writes the results.
     for output in outputs.iter().filter(|_| target.job.kind() == JobKind::Gang) {
         let is_absent = |it: &Missing| it.absent.as_ref() == Some(output);
@@ -217,7 +262,7 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
             missing.iter_mut().for_each(|of_rank| of_rank.retain(|it| !is_absent(it)));
         }
     }
-    Ok(Fetched { job: target.job, folder, missing })
+    Ok(Fetched { job: target.job, folder, missing, possibly_lost })
 }
 
 impl Fetched {
@@ -265,7 +310,7 @@ impl Transfer {
             let mut results = self
                 .outputs
                 .iter()
-                .filter_map(|it| ResultPath::of(it, &self.columns, &task.cells).ok());
+                .filter_map(|it| ResultPath::for_task(it, &self.columns, &task.cells).ok());
             let attempt = self.choice.of(task, &self.declared).and_then(|chosen| chosen.attempt);
             results.try_for_each(|result| folder.claim(dir, &result, attempt.as_ref()))?;
         }
@@ -275,7 +320,7 @@ impl Transfer {
         if is_sweep {
             folder.claim(
                 Path::new(""),
-                &ResultPath::of(MANIFEST, &[], &[]).map_err(io::Error::other)?,
+                &ResultPath::for_task(MANIFEST, &[], &[]).map_err(io::Error::other)?,
                 None,
             )?;
         }
@@ -309,12 +354,16 @@ impl Transfer {
         manifest.flush()
     }
 
-    async fn run(self, task: TaskRecord, to: PathBuf) -> Vec<Missing> {
-        let label = row::label(&self.columns, &task);
+    fn start_id(&self, task: &TaskRecord) -> Option<String> {
+        Some(self.choice.of(task, &self.declared)?.attempt?.start_id)
+    }
+
+    async fn run(&self, task: &TaskRecord, to: &Path) -> Vec<Missing> {
+        let label = row::label(&self.columns, task);
         let Some(TaskResults { attempt: Some(attempt), outputs, warning }) =
-            self.choice.of(&task, &self.declared)
+            self.choice.of(task, &self.declared)
         else {
-            let sentence = format!("{label} {}", self.choice.explain_absence(&task));
+            let sentence = format!("{label} {}", self.choice.explain_absence(task));
             return vec![Missing { sentence, absent: None }];
         };
         let is_result = attempt.state() == TaskState::Finished || self.takes_any_exit;
@@ -328,7 +377,7 @@ impl Transfer {
             missing.push(Missing { sentence, absent: None });
         }
         if self.choice == Choice::Results
-            && let Some(outdated) = source::outdated(&task, &attempt, self.kind)
+            && let Some(outdated) = source::outdated(task, &attempt, self.kind)
         {
             let sentence = format!("{label}: {outdated}");
             if source::is_recurring(self.kind) {
@@ -344,7 +393,7 @@ impl Transfer {
             let source = if recorded.file.is_some() { "the store" } else { &attempt.hostname };
             let copy = self
                 .retries
-                .call_across_failover(|| self.copy(&task, &attempt, recorded, &to, !is_result));
+                .call_across_failover(|| self.copy(task, &attempt, recorded, to, !is_result));
             let copied = self.report_wait(source, copy).await;
             is_short |= copied.as_ref().is_ok_and(|it| it.lack.is_some());
             if let Ok(Copied { copies, .. }) = &copied
@@ -371,7 +420,7 @@ impl Transfer {
             return missing;
         }
         // Only now, because one output may be a part of another.
-        if let Err(why) = self.delete(&task, &attempt, &outputs, &arrived).await {
+        if let Err(why) = self.delete(task, &attempt, &outputs, &arrived).await {
             missing.push(Missing { sentence: format!("{label}: {why}"), absent: None });
         }
         missing
@@ -411,8 +460,8 @@ impl Transfer {
         to: &Path,
         is_partial: bool,
     ) -> Result<Copied, Failure> {
-        let result =
-            ResultPath::of(&recorded.output, &self.columns, &task.cells).map_err(Failure::Usage)?;
+        let result = ResultPath::for_task(&recorded.output, &self.columns, &task.cells)
+            .map_err(Failure::Usage)?;
         let request = self.request(task, attempt, &recorded.output);
         let copy = async |from| {
             results::copy(&self.client, from, &result, to, is_partial, self.overwriting).await

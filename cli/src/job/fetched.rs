@@ -87,7 +87,7 @@ impl FetchedFolder {
             })
             .collect();
         for (path, _) in self.origins.extract_if(.., |_, origin| origin.job != self.job) {
-            let result = ResultPath::of(&path.to_string_lossy(), &[], &[]);
+            let result = ResultPath::for_task(&path.to_string_lossy(), &[], &[]);
             others.extend(result.iter().flat_map(|result| result.find(&self.root)));
         }
         // A glob of another job may match what this one has fetched.

@@ -58,7 +58,7 @@ pub(super) fn partial(path: &Path) -> PathBuf {
 
 /// What an `--output` means for one task.
 #[derive(Clone, Debug)]
-pub(crate) struct ResultPath {
+pub(super) struct ResultPath {
     /// With the task's cells in place of its columns.
     pub(super) text: String,
     selection: Selection,
@@ -66,14 +66,23 @@ pub(crate) struct ResultPath {
     glob: Option<(PathBuf, GlobSet)>,
 }
 
+/// An `--output` with the cells of a row in place of its columns.
+pub(crate) fn path_for_row(output: &str, columns: &[String], row: &str) -> Result<String, String> {
+    let text = rows::fill(output, columns, row);
+    sandbox_path(&text).map_err(|why| format!("{text}: {why}"))
+}
+
 impl ResultPath {
     /// Wildcards in a cell are ordinary characters.
-    pub(crate) fn of(output: &str, columns: &[String], cells: &[String]) -> Result<Self, String> {
+    pub(super) fn for_task(
+        output: &str,
+        columns: &[String],
+        cells: &[String],
+    ) -> Result<Self, String> {
         // The caller may not see the cells.
         let columns = if cells.is_empty() { &[] } else { columns };
         let row = cells.join(rows::SEPARATOR);
-        let text = rows::fill(output, columns, &row);
-        let text = sandbox_path(&text).map_err(|why| format!("{text}: {why}"))?;
+        let text = path_for_row(output, columns, &row)?;
         let mut selection = Selection { path: text.clone(), glob: String::new() };
         if is_glob(output) {
             selection.glob = sandbox_path(&rows::glob(output, columns, &row)).unwrap_or_default();
@@ -320,7 +329,7 @@ mod tests {
                 .iter()
                 .all(|path| sandbox_path(path).is_err())
         );
-        assert!(ResultPath::of("{name}/x", &["name".into()], &["..".into()]).is_err());
+        assert!(ResultPath::for_task("{name}/x", &["name".into()], &["..".into()]).is_err());
     }
 
     #[test]
@@ -331,7 +340,8 @@ mod tests {
             fs::write(root.path().join(format!("{cell}-1.csv")), "").unwrap();
         }
         for cell in cells {
-            let result = ResultPath::of("{name}-*.csv", &["name".into()], &[cell.into()]).unwrap();
+            let result =
+                ResultPath::for_task("{name}-*.csv", &["name".into()], &[cell.into()]).unwrap();
             assert_eq!(result.find(root.path()), [PathBuf::from(format!("{cell}-1.csv"))]);
         }
     }

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use csv::{ReaderBuilder, Trim};
-use headroom_jobs::{indices::MAX_TASKS, rows::variable};
+use headroom_jobs::{
+    indices::MAX_TASKS,
+    rows::{SEPARATOR, variable},
+};
 use headroom_proto::v1::Row;
 
 use super::lines;
 use crate::failure::Failure;
-use crate::job::results::ResultPath;
+use crate::job::results::path_for_row;
 
 /// If the header has as many of two, the earlier one counts.
 const DELIMITERS: [u8; 3] = *b"\t;,";
@@ -38,7 +41,7 @@ pub(super) fn read(
     check_placeholders(&columns, command, outputs).map_err(failure)?;
     for (row, output) in rows.iter().flat_map(|row| outputs.iter().map(move |output| (row, output)))
     {
-        ResultPath::of(output, &columns, &row.cells)
+        path_for_row(output, &columns, &row.cells.join(SEPARATOR))
             .map_err(|why| failure(format!("for one row, --output {output} would be {why}")))?;
     }
     Ok((columns, rows))

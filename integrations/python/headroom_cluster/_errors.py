@@ -44,6 +44,8 @@ class IncompleteResults(HeadroomError):
         super().__init__(message)
         self.fetched = fetched
         self.missing = missing
+        # The IDs of tasks and of their successful attempts, if the cluster may repeat those.
+        self._unstored_successes: list[tuple[str, str]] = []
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (str(self), self.fetched, self.missing)

@@ -4,6 +4,7 @@ import csv
 import tarfile
 import tempfile
 from collections import Counter
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -103,8 +104,16 @@ class Fetch:
         if missing:
             sentences = [it.sentence for it in missing]
             head = f"cannot fetch all results of {self._job['name']}; the others are in {self._root}"
-            raise IncompleteResults("\n  ".join([head, *sentences[:MAX_EXPLAINED]]), fetched, sentences)
+            error = IncompleteResults("\n  ".join([head, *sentences[:MAX_EXPLAINED]]), fetched, sentences)
+            error._unstored_successes = list(self._unstored_successes(tasks))
+            raise error
         return fetched
+
+    def _unstored_successes(self, tasks: list[Task]) -> Iterator[tuple[str, str]]:
+        for task in [] if self._job["kind"] in RECURRING_KINDS else tasks:
+            results = task.results
+            if results and results.has_succeeded() and {"due", "lost"}.intersection(map(results.state, self._outputs)):
+                yield task.id, results.attempt["start_id"]
 
     def _is_due(self, task: Task) -> bool:
         return task.results is not None and "due" in map(task.results.state, self._outputs)

@@ -16,6 +16,8 @@ from ._results import RECURRING_KINDS, ResultReader, Results, why_missing
 
 FINAL_STATES = ("JOB_STATE_SUCCEEDED", "JOB_STATE_FAILED", "JOB_STATE_CANCELLED")
 CANNOT_START_EXIT_CODE = 125
+# How often a fetch begins again, because tasks were repeated whose results were lost meanwhile.
+MAX_FETCH_REPEATS = 5
 MAX_WAIT_S = 5.0
 MAX_QUOTED_CHARS = 2000
 MAX_QUOTED_NODES = 5
@@ -120,10 +122,28 @@ class Job:
         if index is not None:
             with suppress(JobFailed):
                 self.wait(index=index)
+        for _ in range(MAX_FETCH_REPEATS):
+            try:
+                return self._fetch_once(Path(directory), index)
+            except IncompleteResults as error:
+                if not any([self._await_repeat(*attempt) for attempt in error._unstored_successes]):
+                    raise
+        return self._fetch_once(Path(directory), index)
+
+    def _await_repeat(self, task_id: str, start_id: str) -> bool:
+        """The cluster runs a task again whose node has left with its results. Returns whether it has done so."""
+        while True:
+            query = {"task": task_id, "timeout_ms": round(MAX_WAIT_S * 1000)}
+            found = self._transport.json("GET", f"{self._path}/wait", query)
+            task = found["task"]
+            if task["state"] in FINAL_STATES or found.get("failed_dependency"):
+                return bool(task["state"] == "JOB_STATE_SUCCEEDED" and task["attempts"][-1]["start_id"] != start_id)
+
+    def _fetch_once(self, directory: Path, index: int | None) -> list[Path]:
         found = self._transport.json("GET", self._path, self._select(index))
         job = found["job"]
         self._warn_about_inputs(job)
-        fetch = Fetch(ResultReader(self._transport, self._path), job, Path(directory))
+        fetch = Fetch(ResultReader(self._transport, self._path), job, directory)
         if index is not None or ("task" in found and "index" not in found["task"]):
             return fetch.copy([Task(job, found["task"], has_folder=False)])
         tasks = [Task(job, record, has_folder=True) for record in self._tasks()]

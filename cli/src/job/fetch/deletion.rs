@@ -51,7 +51,7 @@ impl Transfer {
                 && arrived.iter().all(|it| it.result.output != other.output)
         });
         let needed: Vec<_> = only_on_node
-            .filter_map(|it| ResultPath::of(&it.output, &self.columns, &task.cells).ok())
+            .filter_map(|it| ResultPath::for_task(&it.output, &self.columns, &task.cells).ok())
             .collect();
         let mut paths: Vec<_> = arrived
             .iter()

@@ -59,7 +59,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// The node has a result first. The store has it also when the node is gone.
     async fn copy(&self, output: &str) -> Result<Copied, Failure> {
-        let result = ResultPath::of(output, &[], &[]).map_err(Failure::Usage)?;
+        let result = ResultPath::for_task(output, &[], &[]).map_err(Failure::Usage)?;
         match self
             .copy_from(Source::Node((&self.job.name, &self.job.framework_id), None), &result)
             .await

@@ -1,7 +1,7 @@
 //! What the cluster, an owner or another user causes fails no job, and uses no retry.
 
 use headroom_test_support::needs;
-use headroom_tests::{NodeSize, ReferenceCluster, Shell};
+use headroom_tests::{LONG, NodeSize, ReferenceCluster, Shell};
 use serde_json::Value;
 
 use super::{stop_agent, with_one_node};
@@ -317,10 +317,14 @@ fn results_that_a_removed_node_has_not_uploaded_are_made_again() {
         headroom run -n all --input-from parts sh -c 'sort parts/*/name'",
     );
     ann.until("{ headroom why all || true; } | grep 'is only on node1'");
-    cluster.join(1, "");
     cluster.operator().out("headroom gone node1 --force");
+    let mut fetch = ann.spawn("headroom job fetch parts 2>&1 && sort parts/*/name");
+    fetch.wait_for_output("waiting for its next attempt", LONG);
+    cluster.join(1, "");
     let ann = cluster.laptop.shell("ann");
     assert_eq!(ann.out("headroom wait all >&2; headroom logs all"), "node1\nnode2");
+    let fetched = fetch.done_within(LONG);
+    assert!(fetched.code == 0 && fetched.out.trim().ends_with("node1\nnode2"), "{fetched:?}");
     ann.until("headroom events parts | grep 'their tasks run again'");
 }
 
@@ -332,4 +336,20 @@ fn a_start_that_fails_at_once_is_never_taken_for_an_exit() {
     ann.out("headroom run --array 1-100 -n absent no-such-program; ! headroom wait absent");
     let causes = ann.out("headroom job history absent --csv | cut -d, -f5 | sort -u");
     assert_eq!(causes, "launch_failed\nreason");
+}
+
+#[test]
+fn a_wildcard_matches_no_log_among_the_files_of_a_user() {
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("mkdir project; cd project; echo mine > stderr; touch a");
+    assert_eq!(
+        ann.out("cd project; headroom run --upload a --upload stderr sh -c 'echo *; cat stderr'"),
+        "a stderr\nmine"
+    );
+    ann.out("headroom run --array 1-20 -n lists --wait -o list sh -c 'echo $HEADROOM_INDEX; echo * > list'");
+    assert_eq!(ann.out("headroom job fetch lists >&2; sort -u lists/*/list"), "*");
+    assert_eq!(ann.out("headroom logs lists-20"), "20");
+    assert_eq!(ann.out("headroom job fetch lists-7 . -o stdout >&2; cat stdout"), "7");
+    assert_eq!(ann.out("headroom run -o stdout echo named > /dev/null; cat stdout"), "named");
 }
