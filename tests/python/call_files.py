@@ -10,12 +10,13 @@ import tempfile
 import time
 import unittest
 from collections.abc import Callable
-from concurrent.futures import Future
+from concurrent.futures import CancelledError, Future
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 from headroom_cluster import Client, Executor, HeadroomError, JobFailed, Options, attach
+from headroom_cluster._calls import Calls
 from headroom_cluster._reader import ObjectLost, Reader
 from headroom_cluster._sandbox import Sandbox
 
@@ -34,6 +35,12 @@ def shell(line: str) -> int:
 def count_up(name: str) -> None:
     before = Path(name).read_text() if os.path.exists(name) else ""
     write(name, before + os.urandom(4).hex())
+
+
+def restart_worker(executor: Executor) -> None:
+    """As after a preemption."""
+    with contextlib.suppress(JobFailed):
+        executor.submit(lambda: os._exit(1)).result()
 
 
 def files() -> dict[str, str]:
@@ -95,6 +102,8 @@ class CallFiles(unittest.TestCase):
         with project() as executor:
             self.assertEqual(executor.submit(use_caches).result(), "login")
             self.assertEqual(executor.submit(lambda: list(Path().rglob("*.py"))).result(), [Path("helper.py")])
+            listed = set(executor.submit(os.listdir).result())
+            self.assertEqual(listed - {"__pycache__"}, {".netrc", "helper.py"})
             executor.submit(bytes, 1 << 20).result()
         self.assertEqual(sorted(os.listdir()), [".netrc", "helper.py"])
 
@@ -178,37 +187,109 @@ class CallFiles(unittest.TestCase):
             executor.submit(write, "runs/0/score", "new").result()
         self.assertEqual([it.read_text() for it in Path().glob(".headroom-earlier-*/runs/0/score")], ["mine"])
 
-    def test_a_call_never_uses_a_file_as_it_was_before_an_earlier_call(self) -> None:
-        def read() -> str:
-            return Path("state").read_text()
-
-        def search(pattern: str) -> list[str]:
-            return sorted(it.name for it in Path("parts").glob(pattern))
-
-        def archive(last_step: Callable[[], object]) -> None:
-            shell("cp state archive")
-            last_step()
-
-        for name in ("state", "parts/a.txt", "claim"):
+    def test_a_worker_that_starts_again_has_the_files_of_earlier_calls(self) -> None:
+        for name in ("state", "parts/a", "claim"):
             write(name, "old")
         with project() as executor:
-            executor.submit(shell, "echo -n new > state; touch parts/b.txt; mv claim mine; mkdir -m 700 own").result()
-            self.assertEqual(executor.submit(read).result(), "new")
-            self.assertEqual(executor.submit(search, "*.txt").result(), ["a.txt", "b.txt"])
-            # The worker starts again, as after a preemption.
-            self.assertRaises(JobFailed, executor.submit(lambda: write("crash", "x") and os.abort()).result)
-            refused: dict[str, Future[Any]] = {
-                "state was changed by an earlier call": executor.submit(read),
-                "parts/b.txt was changed by an earlier call": executor.submit(search, "*.txt"),
-                "claim was moved or removed by two calls": executor.submit(os.rename, "claim", "theirs"),
-            }
-            for name, future in refused.items():
-                self.assertRaisesRegex(HeadroomError, f"^{name}", future.result)
-            for last_step in (lambda: write("state", "emptied"), lambda: os.remove("state")):
-                self.assertRaisesRegex(HeadroomError, "state was changed", executor.submit(archive, last_step).result)
-            self.assertEqual(executor.submit(search, "a.*").result(), ["a.txt"])
-        self.assertEqual(sorted(files()), ["mine", "parts/a.txt", "parts/b.txt", "state"])
+            executor.submit(shell, "echo -n new > state; touch parts/b; mv claim mine; mkdir -m 700 own").result()
+            restart_worker(executor)
+            self.assertRaises(FileNotFoundError, executor.submit(os.rename, "claim", "theirs").result)
+            executor.submit(shell, "cp state stdout; echo -n parts/* >> state").result()
+            # The queued calls get the files too.
+            futures = [executor.submit(shell, f"echo -n {number} >> log") for number in range(3)]
+            futures.append(executor.submit(lambda: os.path.exists("log") and os._exit(1)))
+            futures += [executor.submit(shell, f"echo -n {number} >> log; cp log copy") for number in range(3, 6)]
+            self.assertEqual([not future.exception() for future in futures], [True] * 3 + [False] + [True] * 3)
+        logs = {"log": "012345", "copy": "012345", "state": "newparts/a parts/b", "stdout": "new"}
+        self.assertEqual(files(), {"mine": "old", "parts/a": "old", "parts/b": "", **logs})
         self.assertEqual(Path("own").stat().st_mode & 0o777, 0o700)
+
+    def test_a_call_runs_again_if_its_worker_has_started_before_the_caller_passed_a_file_on(self) -> None:
+        write("state", "old")
+        with project() as executor:
+            executor.submit(int).result()
+            with mock.patch.object(Calls, "_has_files_to_share", return_value=False):
+                executor.submit(time.sleep, 2)
+                executor.submit(write, "state", "new")
+                executor.submit(lambda: os._exit(1))
+                read = executor.submit(subprocess.check_output, ["cat", "state"])
+                self.assertEqual(read.result(), b"new")
+
+    def test_a_second_map_reads_the_files_of_the_first_on_any_worker(self) -> None:
+        def produce(number: int) -> str:
+            write(f"parts/{number}", str(number))
+            time.sleep(0.3)
+            return os.environ["HEADROOM_INDEX"]
+
+        def cache() -> None:
+            if not os.path.exists("cache"):
+                write("cache", "filled")
+
+        with Executor(3) as executor:
+            while len(set(executor.map(produce, range(9)))) < 2:
+                pass
+            merged = executor.map(lambda _: subprocess.check_output("sleep 0.3; cat parts/*", shell=True), range(9))
+            self.assertEqual(set(merged), {b"012345678"})
+            for _ in range(6):
+                executor.submit(cache).result()
+                os.remove("cache")
+
+    def test_a_large_file_is_passed_on_once_a_call_has_lacked_it(self) -> None:
+        readers: dict[str, Callable[[], int]] = {
+            "open": lambda: len(Path("out/large").read_bytes()),
+            "glob": lambda: sum(path.stat().st_size for path in Path("out").glob("*")),
+            "program that fails": lambda: int(subprocess.check_output("wc -c < out/large", shell=True)),
+            "program that lists": lambda: int(subprocess.check_output("cat /dev/null out/* | wc -c", shell=True)),
+        }
+        for name, read in readers.items():
+            with self.subTest(name), mock.patch("headroom_cluster._shared_files.MAX_UNASKED_BYTES", 1000):
+                shutil.rmtree("out", ignore_errors=True)
+                with Executor(2, output=False) as executor:
+                    executor.submit(shell, "mkdir out; touch out/small; head -c 5000 /dev/zero > out/large").result()
+                    restart_worker(executor)
+                    self.assertEqual(executor.submit(read).result(), 5000)
+        limits = mock.patch.multiple("headroom_cluster._shared_files", MAX_UNASKED_BYTES=1000, MAX_SHARED_BYTES=1000)
+        with limits, Executor(1) as executor:
+            executor.submit(write, "larger", "x" * 5000).result()
+            restart_worker(executor)
+            self.assertRaisesRegex(HeadroomError, "needs larger", executor.submit(Path("larger").read_text).result)
+            self.assertRaises(KeyError, executor.submit(lambda: {0: 0}[1]).result)
+
+    def test_no_call_builds_on_the_files_of_a_cancelled_one(self) -> None:
+        def cache() -> None:
+            if not os.path.exists("cache"):
+                write("cache", "filled")
+
+        with Executor(1) as executor:
+            # The future is cancelled when its outcome is on its way.
+            with mock.patch.object(
+                Calls, "_receive", lambda calls, outcome: calls._open[outcome["id"]].future.cancel()
+            ):
+                self.assertRaises(CancelledError, executor.submit(cache).result)
+            executor.submit(cache).result()
+        self.assertEqual(files(), {"cache": "filled"})
+
+    def test_a_call_fails_if_it_would_remove_or_move_what_was_not_sent(self) -> None:
+        before = {".gitignore": "*.old\nout/", "state.old": "", "out/a": "", "sub/a": "", "sub/kept.old": ""}
+        for name, text in before.items():
+            write(name, text)
+        refused: list[tuple[str, Callable[[], object]]] = [
+            ("state.old", lambda: Path("state.old").unlink(missing_ok=True)),
+            ("out/a", lambda: shutil.rmtree("out", ignore_errors=True)),
+            ("sub/kept.old", lambda: os.rename("sub", "moved")),
+            ("sub/kept.old", lambda: shell("rm -r sub")),
+        ]
+
+        def replace() -> None:
+            Path("state.old").unlink(missing_ok=True)
+            write("state.old", "new")
+
+        with project() as executor, self.assertWarnsRegex(UserWarning, "leaves out"):
+            for name, function in refused:
+                self.assertRaisesRegex(HeadroomError, f"^{name} was not sent", executor.submit(function).result)
+            self.assertEqual(files(), before)
+            executor.submit(replace).result()
+        self.assertEqual(files(), {**before, "state.old": "new"})
 
     def test_what_cannot_arrive_fails_its_call(self) -> None:
         outside = tempfile.mkdtemp(dir=Path.home())
@@ -217,7 +298,6 @@ class CallFiles(unittest.TestCase):
             r"\.\./up, which is outside": lambda: Path("../up").write_text(""),
             "far/file leads to .* outside": lambda: write("far/file", ""),
             "link out to /etc": lambda: os.symlink("/etc", "out"),
-            "stdout, which is the name": lambda: write("stdout", ""),
             "huge is the largest, and at most 1024 MiB": lambda: shell("truncate -s 1025M huge"),
             "Permission denied: 'secret'": lambda: shell("echo > secret; chmod 0 secret"),
             "sleep 600` was still writing half": lambda: shell("sleep 600 > half &"),

@@ -11,7 +11,7 @@ mod output;
 mod tests;
 
 pub use messages::{
-    Call, CallInterruption, Change, Ending, Failure, Orders, Outcome, Report, Totals,
+    Call, CallInterruption, Change, Ending, Failure, Orders, Outcome, Report, SharedFiles, Totals,
 };
 pub use output::{Output, Text};
 
@@ -92,6 +92,8 @@ struct Entry {
 struct Worker {
     calls: BTreeSet<u64>,
     has_finished_any: bool,
+    /// The objects of the shared files that it has got with its last calls. They stay while it may download them.
+    shared_objects: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -108,7 +110,8 @@ pub struct Queue {
     health: Health,
     totals: Totals,
     bytes: usize,
-    /// How often the entries name each.
+    shared_files: SharedFiles,
+    /// How often the entries, the shared files and the workers name each.
     objects: BTreeMap<String, usize>,
     is_closed: bool,
     pub output: Output,
@@ -128,6 +131,7 @@ impl Queue {
                 Change::Finish(outcome) => queue.finish(outcome),
                 Change::Release(id) => queue.release(id),
                 Change::Totals(totals) => queue.totals = totals,
+                Change::Share(files) => queue.share(files),
             }
             queue.changes.clear();
         }
@@ -138,7 +142,8 @@ impl Queue {
     pub fn snapshot(&self) -> impl Iterator<Item = Change> {
         let calls = self.entries.values().map(|entry| Change::Submit(entry.call.clone()));
         let outcomes = self.outcomes_after(0).map(|(_, outcome)| Change::Finish(outcome.clone()));
-        calls.chain(outcomes).chain([Change::Totals(self.totals)])
+        let rest = [Change::Totals(self.totals), Change::Share(self.shared_files.clone())];
+        calls.chain(outcomes).chain(rest)
     }
 
     pub const fn set_retries(&mut self, retries: u32) {
@@ -249,7 +254,23 @@ impl Queue {
         self.entries.insert(call.id, Entry { call, progress });
     }
 
-    /// Replaces a finished call whose argument or result the store has lost. Its outcome no longer counts.
+    /// Replaces the shared files by a later revision.
+    pub fn share(&mut self, files: SharedFiles) {
+        if self.is_closed || files.revision <= self.shared_files.revision {
+            return;
+        }
+        self.changes.push(Change::Share(files.clone()));
+        self.name_objects(&files.objects);
+        let earlier = std::mem::replace(&mut self.shared_files, files);
+        self.forget_objects(earlier.objects);
+    }
+
+    #[must_use]
+    pub const fn shared_files(&self) -> &SharedFiles {
+        &self.shared_files
+    }
+
+    /// Replaces a finished call that has lacked something, or whose result is lost. Its outcome no longer counts.
     pub fn repeat(&mut self, call: Call) {
         let progress = self.entries.get(&call.id).map(|entry| &entry.progress);
         let Some(Progress::Finished(_, outcome)) = progress else { return };
@@ -289,13 +310,22 @@ impl Queue {
     /// Forgets all calls, and takes no more.
     pub fn close(&mut self) {
         self.release_all_but(&BTreeSet::new());
+        self.forget_workers_and_files();
         self.is_closed = true;
     }
 
     /// For a job that has finished. The outcomes stay.
     pub fn cancel_unfinished(&mut self) {
         self.finish_all(|id| Outcome { id, ending: Ending::Cancelled, ..Outcome::default() });
-        self.workers.clear();
+        self.forget_workers_and_files();
+    }
+
+    fn forget_workers_and_files(&mut self) {
+        for id in Vec::from_iter(self.workers.keys().copied()) {
+            self.remove_worker(id);
+        }
+        let objects = std::mem::take(&mut self.shared_files.objects);
+        self.forget_objects(objects);
     }
 
     fn finish_all(&mut self, outcome_of: impl Fn(u64) -> Outcome) {
@@ -448,7 +478,7 @@ impl Queue {
         orders
     }
 
-    /// The next calls of a worker that has none.
+    /// The next calls of a worker that has none. It needs [`Self::shared_files`] for them.
     pub fn hand_out(&mut self, worker: WorkerId, max_calls: usize) -> Vec<Call> {
         if !self.workers.get(&worker).is_some_and(|it| it.calls.is_empty()) {
             return Vec::new();
@@ -472,7 +502,16 @@ impl Queue {
         for call in &calls {
             self.set_holder(call.id, Some(worker));
         }
+        let shared = if calls.is_empty() { Vec::new() } else { self.shared_files.objects.clone() };
+        self.set_shared_objects(worker, shared);
         calls
+    }
+
+    fn set_shared_objects(&mut self, id: WorkerId, objects: Vec<String>) {
+        let Some(worker) = self.workers.get_mut(&id) else { return };
+        let earlier = std::mem::replace(&mut worker.shared_objects, objects.clone());
+        self.name_objects(&objects);
+        self.forget_objects(earlier);
     }
 
     /// Learns which workers have exited.
@@ -531,6 +570,7 @@ impl Queue {
         for call in calls.into_iter().flatten() {
             self.set_holder(call, None);
         }
+        self.set_shared_objects(id, Vec::new());
         self.workers.remove(&id);
     }
 

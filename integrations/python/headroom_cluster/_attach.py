@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from ._client import Client
-from ._destination import Destination
+from ._destination import Destination, FilesLacked
 from ._errors import HeadroomError
 from ._http import Json
 from ._reader import ObjectLost, Outcome, Reader
@@ -64,7 +64,7 @@ def _outcomes(reader: Reader, news: Json) -> Iterator[Outcome]:
 def _load(reader: Reader, outcome: Json, subject: str) -> Outcome:
     try:
         return reader.load(outcome, subject, submitted_ns=0)[0]
-    except ObjectLost as error:
+    except (ObjectLost, FilesLacked) as error:
         return [], error
 
 

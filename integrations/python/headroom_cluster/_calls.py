@@ -12,12 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from ._destination import Destination
+from ._destination import Destination, FilesLacked
 from ._errors import ApiError, HeadroomError, JobFailed
 from ._http import Json
 from ._inputs import send
 from ._job import Job
 from ._reader import ObjectLost, Outcome, QueueReplaced, Reader
+from ._shared_files import Revision
 from ._spool import SpooledObject
 
 T = TypeVar("T")
@@ -30,8 +31,9 @@ MAX_REQUEST_BYTES = 4 << 20
 # For `attach`, the queue keeps the results of a map until the program has read all. Above this size they go earlier.
 MAX_KEPT_BYTES = 256 << 20
 MAX_KNOWN_URIS = 100_000
-# How often a call runs again because the store has lost an argument or its result.
+# How often a call runs again because it has lacked a file, or the store has lost an argument or its result.
 MAX_REPEATS = 10
+STORE_TIMEOUT_S = 600
 
 
 class CallFuture(Future[T], Generic[T]):
@@ -79,6 +81,12 @@ class Calls:
         self._prints_output = prints_output
         self._reader = Reader(start_job(), destination, prints_output=prints_output)
         self._uris: dict[str, str] = {}
+        self._revision = Revision()
+        # That of the shared files, as far as the queue has it.
+        self._sent_revision = 0
+        self._store_refuses_since: float | None = None
+        # It grows when outcomes are given up, whose workers may have files that never arrive. Each call has it.
+        self._dropped_outcomes = 0
         # This guards the rest.
         self._changed = threading.Condition()
         self._last_id = 0
@@ -90,6 +98,7 @@ class Calls:
         self._releases: list[int] = []
         # `None`: the queue may have other calls than this object.
         self._epoch: str | None = None
+        self._needs_revision = False
         self._completing = 0
         self._is_closing = False
         self._cancels_job = False
@@ -117,6 +126,7 @@ class Calls:
                 call.future.add_done_callback(self._canceller(call.id))
                 self._open[call.id] = call
             self._unsent += calls
+            self._needs_revision = True
             self._changed.notify_all()
             return True
 
@@ -145,6 +155,7 @@ class Calls:
     def _canceller(self, call_id: int) -> Callable[[Future[Any]], None]:
         def on_done(future: Future[Any]) -> None:
             if future.cancelled() and self._take(call_id, size=None):
+                self._dropped_outcomes += 1
                 self._complete(future, None)
 
         return on_done
@@ -224,8 +235,11 @@ class Calls:
             if key in self._batches:
                 self._batches[key].is_read = True
                 self._release_if_due(key)
-        has_changes = self._unsent or self._to_repeat or self._releases
+        has_changes = self._unsent or self._to_repeat or self._releases or self._has_files_to_share()
         return bool(self._is_over or self._is_finished() or has_changes or not self._epoch)
+
+    def _has_files_to_share(self) -> bool:
+        return bool(self._open) and self._destination.has_files_for_queued_calls
 
     def _send_all(self) -> None:
         while True:
@@ -251,14 +265,23 @@ class Calls:
         """Returns false if the queue or the store takes nothing now."""
         with self._changed:
             source = self._to_repeat or self._unsent
-        calls, is_store_full = self._next_calls(source)
+            candidates = [source[at] for at in range(min(len(source), MAX_REQUEST_CALLS))]
+            needs_revision = self._needs_revision or self._has_files_to_share()
+            self._needs_revision = False
         are_repeats = source is self._to_repeat
+        if needs_revision:
+            self._destination.has_files_for_queued_calls = False
+            self._revision = self._destination.shared.current_revision()
+        # A call may be repeated because the store has lost an object of the files.
+        files = self._upload_files(candidates) if are_repeats or self._revision.number > self._sent_revision else {}
+        calls, is_store_full = ([], True) if files is None else self._next_calls(candidates)
         with self._changed:
             reader = self._reader
             update: Json = {"epoch": self._epoch or "", "release": self._releases, "calls": []}
             self._releases = []
             if self._epoch:
                 update["repeats" if are_repeats else "calls"] = calls
+                update["files"] = files or {}
             else:
                 update["keep"] = [*self._open, *(it for batch in self._batches.values() for it in batch.kept)]
         answer = reader.patiently(lambda: reader.job._transport.json("POST", reader.path, body=update))
@@ -267,11 +290,14 @@ class Calls:
                 return False
             if "keep" in update:
                 self._epoch = answer["epoch"]
+                self._sent_revision = 0
                 self._unsent = deque(self._open.values())
             elif answer["epoch"] != self._epoch:
                 self._epoch = None
-            elif are_repeats and not answer["missing"]:
-                self._drop_repeats({call["id"] for call in calls})
+            elif not answer["missing"] and "files" in update:
+                self._sent_revision = update["files"].get("revision", self._sent_revision)
+                if are_repeats:
+                    self._drop_repeats({call["id"] for call in calls})
             while self._unsent and (self._unsent[0].id <= answer["last_id"] or self._unsent[0].id not in self._open):
                 self._unsent.popleft()
             for uri in answer["missing"]:
@@ -288,10 +314,25 @@ class Calls:
         while self._to_repeat and (self._to_repeat[0].id in sent or self._to_repeat[0].id not in self._open):
             sent.discard(self._to_repeat.popleft().id)
 
-    def _next_calls(self, source: deque[Call]) -> tuple[list[Json], bool]:
+    def _upload_files(self, candidates: list[Call]) -> Json | None:
+        """`None`: the store has no room for them now. If that lasts, these calls fail."""
+        objects = self._revision.objects
+        try:
+            for spooled in objects:
+                self._upload(spooled)
+        except ApiError as error:
+            problem = f"the files of earlier calls cannot be passed on to the workers: {error}"
+            self._reader.warn_once(problem)
+            self._store_refuses_since = self._store_refuses_since or time.monotonic()
+            if time.monotonic() - self._store_refuses_since > STORE_TIMEOUT_S:
+                for call in candidates:
+                    self._deliver(call.id, ([], HeadroomError(problem)))
+            return None
+        self._store_refuses_since = None
+        return {"revision": self._revision.number, "objects": [self._uris[it.sha256] for it in objects]}
+
+    def _next_calls(self, candidates: list[Call]) -> tuple[list[Json], bool]:
         """Uploads their objects. Also returns whether the next one has to wait for room in the store."""
-        with self._changed:
-            candidates = [source[at] for at in range(min(len(source), MAX_REQUEST_CALLS))]
         calls: list[Json] = []
         request_bytes = 0
         if len(self._uris) > MAX_KNOWN_URIS:
@@ -311,7 +352,8 @@ class Calls:
                 self._deliver(call.id, ([], error))
                 continue
             uris = [self._uris[it.sha256] for it in call.objects]
-            calls.append({"id": call.id, "batch": call.batch, "data": call.data, "objects": uris})
+            data = f"{self._dropped_outcomes} {call.data}"
+            calls.append({"id": call.id, "batch": call.batch, "data": data, "objects": uris})
         return calls, False
 
     def _upload(self, spooled: SpooledObject) -> int:
@@ -355,18 +397,23 @@ class Calls:
                 # The call stays open, and so is submitted again.
                 pass
             except ObjectLost as error:
+                self._dropped_outcomes += 1
+                self._repeat(call, error)
+            except FilesLacked as error:
                 self._repeat(call, error)
 
-    def _repeat(self, call: Call, error: ObjectLost) -> None:
+    def _repeat(self, call: Call, error: HeadroomError) -> None:
         if call.repeats == MAX_REPEATS:
             self._deliver(call.id, ([], error))
             return
         with self._changed:
             call.repeats += 1
             self._to_repeat.append(call)
+            self._needs_revision = True
             self._changed.notify_all()
 
     def _forget_epoch(self) -> None:
+        self._dropped_outcomes += 1
         with self._changed:
             self._epoch = None
             self._changed.notify_all()

@@ -5,65 +5,62 @@ If the caller has another version of a file than the call has used, the folder s
 
 import errno
 import os
+import posixpath
 import re
 import shutil
 import stat
 import tempfile
-import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
 from ._errors import HeadroomError, warn
-from ._file_changes import COPY_BYTES, SENT_VERSION, Access, Action, Change, Manifest, Stamp, copy_content, stamp_of
-from ._stale_files import LIBRARY_FOLDER, ChangedFiles
+from ._file_changes import COPY_BYTES, LIBRARY_FOLDER, SENT_VERSION, Access, Action, Change, Manifest, Stamp, write_file
+from ._file_versions import Versions, folder_lock, is_edit, note_version
+from ._shared_files import SharedFiles
 
-# An older one counts as edited.
-MAX_REMEMBERED_FILES = 200_000
 MAX_NAMED_FILES = 5
 # PyTorch Lightning takes the first number that is free, and a worker sees only the numbers of its own calls.
 NUMBERED_FOLDER = re.compile(r"((?:.*/)?lightning_logs/version_)(\d+)")
 
 
-@dataclass(frozen=True)
-class _Delivered:
-    stamp: Stamp
-    version: str
-
-
-# Several executors may write to one folder. The lock also guards the files.
-_delivered: dict[Path, _Delivered] = {}
-_lock = threading.Lock()
+class FilesLacked(HeadroomError):
+    """A call has run without a file of an earlier one. Nothing of it has arrived, and it can run again."""
 
 
 class _Conflict(Exception):
     """Its text continues a sentence that begins with the file's name."""
 
 
-@dataclass
 class Destination:
-    root: Path
-    """What the workers have as their sandbox."""
-    start_folder: Path
-    sent: Mapping[Path, Stamp] | None
-    """The files that the workers have got, by their paths below `root`. `None`: another process has sent them."""
-    _changed: ChangedFiles = field(default_factory=ChangedFiles)
-    _earlier_folder: Path | None = None
+    """`root`: what the workers have as their sandbox. `sent` is as in `Versions`."""
+
+    def __init__(self, root: Path, start_folder: Path, sent: Mapping[Path, Stamp] | None) -> None:
+        self.root = root
+        self.start_folder = start_folder
+        self._start_in_sandbox = start_folder.relative_to(root).as_posix()
+        self._versions = Versions(root, sent)
+        self._is_attached = sent is None
+        self._earlier_folder: Path | None = None
+        self.shared = SharedFiles(self._versions)
+        # The sole worker has changed files, which its successor would need for the calls that are queued.
+        self.has_files_for_queued_calls = False
 
     def receive(self, result: IO[bytes], submitted_ns: int) -> HeadroomError | None:
-        """Leaves `result` at the call's values."""
+        """Leaves `result` at the call's values. Raises `FilesLacked`."""
         manifest = Manifest.read(result)
         if manifest is None:
             return None
         kept: Path | None = None
-        with _lock:
+        with folder_lock:
+            self._check_lacked_files(manifest)
             changes = self._renumbered(manifest.changes)
             contents_offset = result.tell()
             problems = [manifest.problem] if manifest.problem else []
-            problems += self._stale_reads(manifest, submitted_ns)
+            problems += self._unsent_removals(manifest)
             for change in _with_content(changes, result, contents_offset):
                 # The changes before it may clear its way.
                 with suppress(OSError):
@@ -85,18 +82,41 @@ class Destination:
             problems.append(f"what the call has written is in {kept}")
         return HeadroomError("\n".join(problems)) if problems else None
 
-    def _stale_reads(self, manifest: Manifest, submitted_ns: int) -> list[str]:
-        paths = {self._named(path) for path in manifest.read_paths}
-        paths.update(
-            path for pattern in manifest.listed_patterns for path in self._changed.matching(self._named(pattern))
-        )
+    def _check_lacked_files(self, manifest: Manifest) -> None:
+        """Until a change is applied, it counts as refused."""
+        if manifest.lacks_files:
+            self.shared.stop_withholding()
+            raise FilesLacked("the call has needed a large file that another worker had written")
+        lacked = None
+        if reads := manifest.reads:
+            paths = list(map(self._in_sandbox, reads.paths))
+            reads = replace(reads, paths=paths, listed_patterns=list(map(self._in_sandbox, reads.listed_patterns)))
+            lacked = self.shared.lacked_by(manifest.worker, reads)
+        if manifest.changes:
+            self.shared.note_received(manifest.worker, manifest.sequence)
+            self.has_files_for_queued_calls = reads is not None
+        for change in manifest.changes:
+            self.shared.note_refusal(self._in_sandbox(change.path), manifest.worker)
+        if lacked:
+            raise FilesLacked(f"the call's worker had started again, and lacked what an earlier call did to {lacked}")
+
+    def _unsent_removals(self, manifest: Manifest) -> list[str]:
+        """On this machine, the call would have removed or moved files that its worker did not have."""
+        if self._is_attached:
+            return []
+        folders = [change.path for change in manifest.changes if change.action == Action.REMOVE_FOLDER]
         # `_is_due` decides on those.
-        paths.difference_update(self._named(change.path) for change in manifest.changes)
+        changed = {self._named(change.path) for change in manifest.changes}
+        unsent = {
+            path
+            for removed in {*manifest.removed_paths, *folders}
+            for path in _files_at(self._named(removed))
+            if path not in changed and self._versions.of(path, path.lstat()) is None
+        }
         return [
-            f"{os.path.relpath(path, self.start_folder)} was changed by an earlier call, but this call has run on "
-            "another worker, or on one that has started again; return the data as a value, or make a new executor"
-            for path in sorted(paths)
-            if self._changed.lacks(manifest.worker, path, submitted_ns)
+            f"{os.path.relpath(path, self.start_folder)} was not sent to the worker, so the call could not remove or "
+            "move it; do that here, or send it with Options(upload=['PATH:PATH'])"
+            for path in sorted(unsent)
         ]
 
     def _conflicts(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> list[str]:
@@ -129,29 +149,27 @@ class Destination:
     def _apply(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> None:
         path = self._path_of(change)
         offset = content.tell()
+        name = self._in_sandbox(change.path)
         if change.action == Action.REMOVE_FOLDER:
             _remove_if_empty(path)
         elif change.action == Action.MAKE_FOLDER and not path.is_dir():
             path.mkdir(mode=0o700 | (change.new_mode or 0), parents=True)
-            self._changed.note_change(path, worker)
         elif change.action == Action.MAKE_FOLDER or not self._is_due(change, path, content, worker, submitted_ns):
-            self._changed.note_equal(path, worker)
+            self.shared.note_equal(name, path, worker)
+            return
         else:
             content.seek(offset)
             self._save_unknown(change, path)
-            self._changed.note_change(path, worker)
-            _delivered.pop(path, None)
             if change.action == Action.REMOVE:
                 path.unlink()
-                return
-            _write(change, content, path)
-            _delivered[path] = _Delivered(stamp_of(path.lstat()), change.new_version)
-            if len(_delivered) > MAX_REMEMBERED_FILES:
-                del _delivered[next(iter(_delivered))]
+            else:
+                write_file(change, content, path)
+                note_version(path, path.lstat(), change.new_version)
+        self.shared.note_change(name, path, worker)
 
     def _save_unknown(self, change: Change, path: Path) -> None:
         """Copies a file that no worker has seen. The call might have spared it, in a way that leaves no trace."""
-        if not path.is_file() or self._version_of(path, path.lstat()) or LIBRARY_FOLDER.search(change.path):
+        if not path.is_file() or self._versions.of(path, path.lstat()) or LIBRARY_FOLDER.search(change.path):
             return
         if self._earlier_folder is None:
             self._earlier_folder = Path(tempfile.mkdtemp(prefix=".headroom-earlier-", dir=self.start_folder))
@@ -164,6 +182,9 @@ class Destination:
 
     def _named(self, path: str) -> Path:
         return Path(os.path.normpath(self.start_folder / path))
+
+    def _in_sandbox(self, path: str) -> str:
+        return posixpath.normpath(posixpath.join(self._start_in_sandbox, path))
 
     def _path_of(self, change: Change) -> Path:
         named = self._named(change.path)
@@ -182,22 +203,23 @@ class Destination:
         except FileNotFoundError:
             if change.action == Action.REMOVE:
                 # On one machine, only one of two calls can move a file.
-                if change.access != Access.REPLACED and self._changed.lacks(worker, path, time.time_ns()):
+                is_taken = self.shared.was_changed_by_another(self._in_sandbox(change.path), worker)
+                if change.access != Access.REPLACED and is_taken:
                     raise _Conflict("was moved or removed by two calls; give each call files of its own") from None
                 return False
-            if change.old_version is None or change.access == Access.REPLACED or self.sent is None:
+            if change.old_version is None or change.access == Access.REPLACED or self._is_attached:
                 return True
             raise _Conflict(
                 "was changed by the call, but is not here any more, or was sent under another name; "
                 "let the call write a new file"
             ) from None
-        version = self._version_of(path, status)
+        version = self._versions.of(path, status)
         if version is not None and version == change.old_version:
             return True
-        is_edited = version is None and _changed_ns(status) > submitted_ns
+        is_edited = is_edit(version) and _changed_ns(status) > submitted_ns
         # Such as a marker, or an entry of a cache that two workers have filled.
         is_new = change.old_version is None and (change.access == Access.REWRITTEN or not change.size_bytes)
-        may_be_equal = is_new or change.access == Access.REPLACED or self.sent is None
+        may_be_equal = is_new or change.access == Access.REPLACED or self._is_attached
         if may_be_equal and change.action == Action.WRITE and _has_content(path, status, change, content):
             return False
         # What a call removes, it has usually read, perhaps with compiled code.
@@ -205,20 +227,11 @@ class Destination:
             return True
         raise _Conflict(self._explain(change, version, is_edited=is_edited))
 
-    def _version_of(self, path: Path, status: os.stat_result) -> str | None:
-        if self.sent and self.sent.get(path.relative_to(self.root)) == stamp_of(status):
-            return SENT_VERSION
-        delivered = _delivered.get(path)
-        return delivered.version if delivered and delivered.stamp == stamp_of(status) else None
-
     def _explain(self, change: Change, version: str | None, *, is_edited: bool) -> str:
-        if self.sent is None:
+        if self._is_attached:
             return "is here already, with other content than the call has left; attach from an empty folder"
-        if version not in (None, SENT_VERSION):
-            return (
-                "was changed by two calls on different workers, or before and after an interruption of one; "
-                "give each call a file of its own, or return the data"
-            )
+        if version != SENT_VERSION and not is_edit(version):
+            return "was changed by two calls at the same time; give each call a file of its own, or return the data"
         if is_edited:
             return "was edited here while the call ran, and stays as it is; submit the call again with a new executor"
         if change.old_version is None:
@@ -234,7 +247,7 @@ class Destination:
             return folder
         folder = folder or Path(tempfile.mkdtemp(prefix=".headroom-conflict-", dir=self.start_folder))
         steps = [step for step in Path(change.path).parts if step not in ("..", Path(change.path).anchor)]
-        _write(change, content, folder.joinpath(*steps))
+        write_file(change, content, folder.joinpath(*steps))
         return folder
 
 
@@ -259,26 +272,18 @@ def _has_content(path: Path, status: os.stat_result, change: Change, content: IO
         return all(data == content.read(len(data)) for data in iter(lambda: file.read(COPY_BYTES), b""))
 
 
-def _write(change: Change, content: IO[bytes], path: Path) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    if change.action == Action.LINK:
-        path.unlink(missing_ok=True)
-        path.symlink_to(change.link_target)
-    elif path.exists():
-        # In place, because the caller may have the file open or mapped.
-        with path.open("r+b") as file:
-            copy_content(change, content, file)
-            file.truncate()
-        if change.old_version is not None and change.new_mode is not None:
-            path.chmod(change.new_mode & 0o777)
-    else:
-        mode = 0o666 if change.new_mode is None else change.new_mode & 0o777
-        with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as new_file:
-            copy_content(change, content, new_file)
+def _files_at(path: Path) -> Iterator[Path]:
+    """The file, or those below the folder. It follows no link."""
+    if path.is_symlink() or path.is_file():
+        yield path
+        return
+    for folder, _, names in os.walk(path):
+        if os.path.basename(folder) != "__pycache__":
+            yield from (Path(folder, name) for name in names)
 
 
 def _remove_if_empty(folder: Path) -> None:
-    """It may have files of other workers, or ones that were not sent."""
+    """It may have files of other workers."""
     try:
         folder.rmdir()
     except OSError as error:

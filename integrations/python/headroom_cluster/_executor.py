@@ -47,9 +47,9 @@ class Executor(concurrent.futures.Executor):
     """A pool of workers, which start when there are calls and leave after a minute without.
 
     Unless `options` say otherwise, they get the project of the working directory, with the packages of its `uv.lock` or
-    `requirements.txt`. All calls get the files as they were at the first one. A call starts again after a preemption,
+    `requirements.txt`. All calls get its files as they were at the first one. A call starts again after a preemption,
     so a function may run more than once. The files that a call writes below its working directory arrive here before
-    its future is done.
+    its future is done, and calls that are submitted after that find them.
 
     `max_workers` is by default one for each CPU of the cluster. `python` starts the interpreter on a node, which must
     have the same minor version as this one. `name` is the job's, for `attach`. `retry_on` has the exceptions that use

@@ -8,28 +8,23 @@ import genericpath
 import os
 import pathlib
 import re
+import stat
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from ._errors import HeadroomError
-from ._file_changes import Access
-from ._stale_files import LIBRARY_FOLDER
+from ._file_changes import LIBRARY_FOLDER, Access, Accesses
 
 PROGRAM_EVENTS = frozenset(("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork"))
-EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename", *PROGRAM_EVENTS))
+EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename", "shutil.rmtree", *PROGRAM_EVENTS))
 # A further file counts as modified.
 MAX_NOTED_FILES = 200_000
 # Compiled code writes these, so no event shows that it never appends.
 ALWAYS_WRITTEN_WHOLE = re.compile(r"(^|/)catboost_info/|\.(cbm|ckpt|onnx|pt|pth|safetensors|ubj|jpg|png)$")
 # Pillow asks whether a file exists only to remove it after an error, and `makedirs` and `copy` only to make it.
 IGNORED_CHECKERS = ("PIL.Image", "os", "shutil")
-LOG_FILE = re.compile(r"std(out|err)(\.\d+)?")
-
-
-def is_headrooms(path: str) -> bool:
-    """`path` is relative to the sandbox."""
-    return bool(LOG_FILE.fullmatch(path)) or "/.headroom-" in f"/{path}"
 
 
 class FileAccesses:
@@ -42,20 +37,30 @@ class FileAccesses:
         # What the call has missed, and the folders of that.
         self._missed: set[str] = set()
         self._written: dict[str, Access] = {}
+        self._removed: set[str] = set()
+        self._listed_folders: set[str] = set()
         self._has_started_program = False
 
-    def take(self) -> dict[str, Access]:
-        """The files that may have been used since the last time, by their paths in the sandbox."""
-        self._has_started_program = False
-        if not (self._seen or self._listed or self._written):
-            return {}
+    def take(self) -> Accesses | None:
+        """What may have been used since the last time."""
+        sets = (self._seen, self._listed, self._missed, self._removed, self._listed_folders)
+        if not (any(sets) or self._written or self._has_started_program):
+            return None
         read = dict.fromkeys((name for name in list(self._seen) if "__pycache__" not in name), Access.READ)
-        accesses = dict.fromkeys(self._listed, Access.LISTED) | read | self._written
-        self._seen = set()
-        self._listed = set()
-        self._missed = set()
+        # A file that was written anew replaces the caller's anyway.
+        removed = [name for name in list(self._removed) if not _is_file(self._prefix + name)]
+        by_path = dict.fromkeys(self._listed, Access.LISTED) | read | self._written
+        by_path |= dict.fromkeys(removed, Access.REMOVED)
+        accesses = Accesses(dict(by_path), list(self._listed_folders), self._has_started_program)
+        for names in sets:
+            names.clear()
         self._written = {}
+        self._has_started_program = False
         return accesses
+
+    def note_listed_folder(self, path: object) -> None:
+        if (name := self._name_of(path or ".")) and len(self._listed_folders) < MAX_NOTED_FILES:
+            self._listed_folders.add("" if name == "." else name)
 
     def note_listing(self, pattern: str) -> None:
         if (name := self._name_of(pattern)) and len(self._listed) < MAX_NOTED_FILES:
@@ -75,8 +80,11 @@ class FileAccesses:
             self._note_write(arguments[1], is_whole=True)
         elif event == "os.mkdir":
             self._check_writable(arguments[0])
+        elif event == "shutil.rmtree":
+            self._note_removal(arguments[0])
         elif arguments[1] in (None, -1):
             self._note_write(arguments[0], is_whole=True)
+            self._note_removal(arguments[0])
 
     def watch_existence_checks(self) -> None:
         """They have no audit event. A call that misses a file often starts a new one, where it would have added."""
@@ -100,6 +108,12 @@ class FileAccesses:
     def _note_read(self, path: object) -> None:
         if (name := self._name_of(path)) and len(self._seen) < MAX_NOTED_FILES:
             self._seen.add(name)
+
+    def _note_removal(self, path: object) -> None:
+        """The sandbox shows what becomes of a file that it has."""
+        name = self._name_of(path)
+        if name and "\0" not in name and not _is_file(self._prefix + name) and len(self._removed) < MAX_NOTED_FILES:
+            self._removed.add(name)
 
     def _note_missing(self, path: object) -> None:
         name = self._name_of(path)
@@ -132,8 +146,6 @@ class FileAccesses:
 
     def _check_writable(self, path: Any) -> str | None:  # noqa: ANN401
         name = self._name_of(path)
-        if name and LOG_FILE.fullmatch(name):
-            raise HeadroomError(f"the call writes to {name}, which is the name of its worker's log; use another name")
         if name == "" and not os.path.isabs(path) and self._name_of(".") != "":
             raise HeadroomError(
                 f"the call writes to {os.fsdecode(path)}, which is outside of the folder whose files reach the caller; "
@@ -150,3 +162,10 @@ class FileAccesses:
         if whole + "/" == self._prefix:
             return "."
         return whole.removeprefix(self._prefix) if whole.startswith(self._prefix) else ""
+
+
+def _is_file(path: str) -> bool:
+    """Or a link. `os.path.isfile` would count as the call's own look at it."""
+    with suppress(OSError):
+        return not stat.S_ISDIR(os.lstat(path).st_mode)
+    return False

@@ -1,10 +1,12 @@
-"""What a call has done to the files of its working directory, as it travels in front of the call's values."""
+"""What a call has done to the files of its working directory, as it travels to the caller and on to other workers."""
 
 import enum
 import json
 import os
+import re
 from dataclasses import asdict, dataclass, field
-from typing import IO
+from pathlib import Path
+from typing import IO, Any
 
 from ._errors import HeadroomError
 from ._frames import Kind, read_exactly, read_header, write_frame
@@ -12,6 +14,11 @@ from ._frames import Kind, read_exactly, read_header, write_frame
 COPY_BYTES = 1 << 20
 # The version of a file that a worker has got with the project.
 SENT_VERSION = "sent"
+# These libraries keep logs or a cache there, which are made for processes that do not know of each other.
+LIBRARY_FOLDER = re.compile(r"(^|/)(catboost_info|joblib|lightning_logs)(/|$)")
+# The caller passes on so many bytes of the calls' files, and the second amount once a call has lacked one.
+MAX_UNASKED_BYTES = 100 << 20
+MAX_SHARED_BYTES = 4 << 30
 
 # It differs after each write to a file.
 Stamp = tuple[int, int, int, int]
@@ -27,6 +34,8 @@ class Action(enum.IntEnum):
     REMOVE = 3
     MAKE_FOLDER = 4
     REMOVE_FOLDER = 5
+    WITHHOLD = 6
+    """The caller has a version of the file that it does not pass on."""
 
 
 class Access(enum.IntEnum):
@@ -42,12 +51,27 @@ class Access(enum.IntEnum):
     """The call has read the file or has missed it, and has not written it."""
     LISTED = 5
     """The call has listed a folder. The last step of the path is a pattern for the names that it has looked for."""
+    REMOVED = 6
+    """The call has tried to remove a missing file, or a folder with all that it holds."""
+
+
+@dataclass(frozen=True)
+class Accesses:
+    """What the Python code of a call has done. Paths are relative to the sandbox."""
+
+    by_path: dict[str, int] = field(default_factory=dict)
+    listed_folders: list[str] = field(default_factory=list)
+    """Also those that it has listed for an import."""
+    has_started_program: bool = False
+
+    def paths(self, access: Access) -> list[str]:
+        return [path for path, it in self.by_path.items() if it == access]
 
 
 @dataclass(frozen=True)
 class Change:
     path: str
-    """Relative to the folder in which calls start."""
+    """In a manifest it is relative to the folder in which calls start, and otherwise to the sandbox."""
     action: Action
     access: Access = Access.MODIFIED
     old_version: str | None = None
@@ -57,17 +81,38 @@ class Change:
     new_mode: int | None = None
     link_target: str = ""
 
+    @staticmethod
+    def of_json(fields: dict[str, Any]) -> "Change":
+        return Change(**{**fields, "action": Action(fields["action"]), "access": Access(fields["access"])})
+
+
+@dataclass(frozen=True)
+class Reads:
+    """What a call has depended on."""
+
+    paths: list[str]
+    listed_patterns: list[str]
+    has_started_program: bool
+    has_raised: bool
+    revision: int
+    """Of the shared files that its worker had."""
+
 
 @dataclass(frozen=True)
 class Manifest:
-    """The contents of the written files follow it, in its order."""
+    """It comes before a call's values. The contents of the written files follow it, in its order."""
 
     changes: list[Change]
     problem: str = ""
     """Why the files cannot be sent."""
+    lacks_files: bool = False
+    """The call has to run again, with the files that the caller has withheld."""
     worker: str = ""
-    read_paths: list[str] = field(default_factory=list)
-    listed_patterns: list[str] = field(default_factory=list)
+    sequence: int = 0
+    """The worker counts its manifests that have changes."""
+    removed_paths: list[str] = field(default_factory=list)
+    reads: Reads | None = None
+    """Only the sole worker of an executor reports these, since its calls depend on all that were queued before."""
 
     def write(self, file: IO[bytes]) -> None:
         write_frame(file, Kind.FILES, json.dumps(asdict(self)).encode())
@@ -80,10 +125,27 @@ class Manifest:
         if first != bytes([Kind.FILES]):
             return None
         fields = json.loads(read_exactly(file, read_header(file)[1]))
-        changes = [
-            Change(**{**it, "action": Action(it["action"]), "access": Access(it["access"])}) for it in fields["changes"]
-        ]
-        return Manifest(**{**fields, "changes": changes})
+        changes = list(map(Change.of_json, fields["changes"]))
+        return Manifest(**{**fields, "changes": changes, "reads": fields["reads"] and Reads(**fields["reads"])})
+
+
+@dataclass(frozen=True)
+class Index:
+    """It describes a segment of the shared files. Another object has the contents of the written ones, in its order."""
+
+    changes: list[Change]
+    received: dict[str, tuple[int, int]]
+    """For each worker, the highest sequence that the caller has received, and how many it has."""
+    is_at_limit: bool
+    """The caller will not pass on what it withholds."""
+
+    def encode(self) -> bytes:
+        return json.dumps({**vars(self), "changes": list(map(vars, self.changes))}).encode()
+
+    @staticmethod
+    def decode(data: bytes) -> "Index":
+        fields = json.loads(data)
+        return Index(**{**fields, "changes": list(map(Change.of_json, fields["changes"]))})
 
 
 def copy_content(change: Change, source: IO[bytes], target: IO[bytes]) -> None:
@@ -93,3 +155,22 @@ def copy_content(change: Change, source: IO[bytes], target: IO[bytes]) -> None:
         if not data:
             raise HeadroomError(f"{change.path} has shrunk after its call; finish writing it before the call returns")
         left_bytes -= target.write(data)
+
+
+def write_file(change: Change, content: IO[bytes], path: Path) -> None:
+    """Or a link."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if change.action == Action.LINK:
+        path.unlink(missing_ok=True)
+        path.symlink_to(change.link_target)
+    elif path.exists():
+        # In place, because a process may have the file open or mapped.
+        with path.open("r+b") as file:
+            copy_content(change, content, file)
+            file.truncate()
+        if change.old_version is not None and change.new_mode is not None:
+            path.chmod(change.new_mode & 0o777)
+    else:
+        mode = 0o666 if change.new_mode is None else change.new_mode & 0o777
+        with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as new_file:
+            copy_content(change, content, new_file)

@@ -96,13 +96,13 @@ class Reader:
     def load(self, outcome: Json, subject: str, submitted_ns: int) -> tuple[Outcome, int]:
         """Also writes the call's files, and returns its size.
 
-        `subject` names the call. Other errors than the two above are of this machine.
+        `subject` names the call. Other errors than the two above and `FilesLacked` are of this machine.
         """
         if outcome["ending"] == "cancelled":
             return ([], self.cancellation()), 0
         if outcome["ending"] == "failed":
             if outcome["failure"].get("interruption") == "argument_lost":
-                raise ObjectLost(f"the store has lost an argument of {subject}")
+                raise ObjectLost(f"the store has lost an argument or a file of {subject}")
             return ([], self._failure(outcome["failure"], subject)), 0
         if not outcome.get("objects"):
             return self._unpack(io.BytesIO(base64.b64decode(outcome["data"])), submitted_ns), len(outcome["data"])

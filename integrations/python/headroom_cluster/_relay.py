@@ -29,13 +29,14 @@ from pathlib import Path
 from typing import IO, NoReturn, TypeVar
 
 from . import _sign_in
+from ._catch_up import CatchUp
 from ._child import SIGKILL, Child, MemoryKills
 from ._errors import ApiError, HeadroomError, Unreachable, is_disk_full
-from ._file_changes import Manifest
+from ._file_changes import Access, Accesses, Action, Manifest, Reads
 from ._frames import Kind
 from ._http import Json, Transport
 from ._processes import Process, adopt_orphans, reap_orphans
-from ._sandbox import Sandbox, separate_home
+from ._sandbox import Sandbox, separate_home, with_access
 
 T = TypeVar("T")
 
@@ -65,6 +66,7 @@ MAX_WRITING_CALLS = 100_000
 WORKER_ERROR = 75
 TIMED_OUT = 124
 INTERRUPTED = 125
+NO_ACCESSES = Accesses()
 
 
 class Interruption(enum.Enum):
@@ -104,6 +106,13 @@ def interrupted(call_id: int, cause: Interruption, message: str) -> Result:
     return result
 
 
+def refused(call_id: int, manifest: Manifest) -> Result:
+    """Neither the call's values nor its files reach the caller."""
+    data = io.BytesIO()
+    manifest.write(data)
+    return Result({"id": call_id, "ending": "raised", "may_retry": False}, data.getvalue())
+
+
 def patiently(call: Callable[[], T]) -> T:
     """The node kills this task when its job is gone."""
     while True:
@@ -112,7 +121,8 @@ def patiently(call: Callable[[], T]) -> T:
 
 
 class Relay:
-    def __init__(self, command: list[str], settings: Json) -> None:
+    def __init__(self, command: list[str], settings: Json, own_folder: str) -> None:
+        self._own_folder = Path(own_folder)
         self._command = command
         self._settings = settings
         self._path = f"/v1/workers/{os.environ['HEADROOM_JOB']}"
@@ -122,6 +132,7 @@ class Relay:
         self._memory_kills = MemoryKills()
         self._child: Child | None = None
         self._sandbox: Sandbox
+        self._catch_up: CatchUp
         # The calls whose changes the sandbox has.
         self._writing_calls: set[int] = set()
         # The sandbox has changes that never reach the caller, on which no call may build.
@@ -129,6 +140,7 @@ class Relay:
         # This guards the rest, which both threads use.
         self._changed = threading.Condition()
         self._waiting: deque[Json] = deque()
+        self._shared_files: Json = {"revision": 0, "objects": []}
         self._running: int | None = None
         self._started = 0.0
         self._is_cancelled = False
@@ -217,6 +229,7 @@ class Relay:
             self._is_cancelled |= self._running in orders["cancelled"]
             self._waiting = deque(it for it in self._waiting if it["id"] not in orders["cancelled"])
             self._waiting += orders["calls"]
+            self._shared_files = orders.get("files", self._shared_files)
             self._changed.notify_all()
         return orders
 
@@ -253,8 +266,12 @@ class Relay:
     def _run_calls(self) -> None:
         try:
             adopt_orphans()
-            separate_home()
+            # A node before 0.14 copies the logs to the sandbox, until they are removed there.
+            for name in self._settings["unsent_logs"]:
+                Path(name).unlink(missing_ok=True)
+            separate_home(self._own_folder / "home")
             self._sandbox = Sandbox(self._settings["folder"])
+            self._catch_up = CatchUp(self._sandbox, self._download)
             while self._exit_code is None:
                 self._run_batch()
             return
@@ -314,31 +331,33 @@ class Relay:
 
     def _run_call(self, call: Json) -> Result | None:
         """`None`: it was cancelled, or is left to another worker."""
-        if call["id"] in self._writing_calls:
-            # Its result was lost, and it would find its own files.
-            self._needs_new_sandbox = True
-            return None
+        files = self._shared_files
+        dropped_outcomes, limit_s, data = call["data"].split(" ")
         try:
+            self._catch_up.apply(files["revision"], files["objects"])
+            # A call whose result was lost would find its own files.
+            if call["id"] in self._writing_calls or self._catch_up.may_have_dropped_files(int(dropped_outcomes)):
+                self._needs_new_sandbox = True
+                return None
             self._child = self._child or Child(self._command, self._say)
-            return self._follow_call(self._child, call)
+            return self._follow_call(self._child, call, limit_s, base64.b64decode(data))
         except OSError as error:
             cause = Interruption.DISK_FULL if is_disk_full(error) else Interruption.WORKER_ERROR
             self._kill_child()
             return interrupted(call["id"], cause, f"its worker on {socket.gethostname()} cannot go on: {error}")
         except ApiError as error:
             self._abandon_call()
-            message = f"its worker cannot get an argument: {error}"
+            message = f"its worker cannot get an argument or a file: {error}"
             if error.status == HTTPStatus.GONE:
                 return interrupted(call["id"], Interruption.ARGUMENT_LOST, message)
             # A new leader knows the call only when the executor has submitted it again.
             time.sleep(INTERRUPTION_PAUSE_S)
             return interrupted(call["id"], Interruption.TRANSFER_FAILED, message)
 
-    def _follow_call(self, child: Child, call: Json) -> Result | None:
-        limit_s, _, data = call["data"].partition(" ")
-        child.send(Kind.CALL, base64.b64decode(data))
+    def _follow_call(self, child: Child, call: Json, limit_s: str, data: bytes) -> Result | None:
+        child.send(Kind.CALL, data)
         used_s = 0.0
-        accesses: dict[str, int] = {}
+        accesses = NO_ACCESSES
         has_children = False
         while not self._is_cancelled and used_s < float(limit_s):
             polled = time.monotonic()
@@ -349,7 +368,7 @@ class Relay:
             if kind == Kind.NEED and isinstance(answer, bytes):
                 child.send(Kind.PATH, self._provide(answer.decode(), call["objects"]))
             elif kind == Kind.FILE_ACCESSES:
-                accesses = json.loads(_whole(answer))
+                accesses = Accesses(**json.loads(_whole(answer)))
             elif kind == Kind.HAS_CHILDREN:
                 has_children = True
             else:
@@ -364,32 +383,40 @@ class Relay:
         return None if self._is_cancelled else failed(call["id"], f"it has exceeded its {limit_s} s", TIMED_OUT)
 
     def _finish_call(
-        self, call_id: int, kind: Kind, values: bytes | IO[bytes], accesses: dict[str, int], leftovers: list[Process]
+        self, call_id: int, kind: Kind, values: bytes | IO[bytes], accesses: Accesses, leftovers: list[Process]
     ) -> Result:
         unfinished = self._kill_leftovers(leftovers)
-        ending = "returned" if kind == Kind.RETURNED else "raised"
+        has_raised = kind != Kind.RETURNED
+        ending = "raised" if has_raised else "returned"
         outcome = {"id": call_id, "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}
         try:
-            changes = self._sandbox.take_changes()
-            if not changes:
-                return Result(outcome, self._sandbox.pack([], accesses, values) if accesses else values)
+            listed_folders = self._catch_up.take_listed_folders()
+            changes = [with_access(change, accesses) for change in self._sandbox.take_changes()]
             if path := next((it.path for it in changes if it.path in unfinished), None):
                 raise HeadroomError(
                     f"the call has returned while `{unfinished[path]}` was still writing {path}; "
                     "wait for that process in the call, or stop it there"
                 )
-            self._writing_calls.add(call_id)
-            # The queue drops the outcome of a call that it retries.
-            self._needs_new_sandbox = kind == Kind.RAISED_TO_RETRY or len(self._writing_calls) >= MAX_WRITING_CALLS
-            return Result(outcome, self._sandbox.pack(changes, accesses, values))
+            if self._catch_up.needs_withheld_files(changes, accesses, listed_folders, has_raised=has_raised):
+                self._needs_new_sandbox = bool(changes)
+                return refused(call_id, Manifest([], lacks_files=True))
+            if changes:
+                self._writing_calls.add(call_id)
+                # The queue drops the outcome of a call that it retries.
+                self._needs_new_sandbox = kind == Kind.RAISED_TO_RETRY or len(self._writing_calls) >= MAX_WRITING_CALLS
+            reads = None
+            if self._settings["is_sole_worker"] and (changes or has_raised or accesses is not NO_ACCESSES):
+                paths = accesses.paths(Access.READ) + accesses.paths(Access.REMOVED)
+                paths += [it.path for it in changes if it.access != Access.REPLACED and it.action != Action.MAKE_FOLDER]
+                patterns = accesses.paths(Access.LISTED)
+                reads = Reads(paths, patterns, accesses.has_started_program, has_raised, self._catch_up.revision)
+            return Result(outcome, self._sandbox.pack(changes, accesses.paths(Access.REMOVED), reads, values))
         except (PermissionError, FileNotFoundError) as error:
             problem = f"a file of the call cannot be sent to the caller: {error}; leave it readable, or remove it"
         except HeadroomError as error:
             problem = str(error)
         self._needs_new_sandbox = True
-        refusal = io.BytesIO()
-        Manifest([], problem).write(refusal)
-        return Result({"id": call_id, "ending": "raised", "may_retry": False}, refusal.getvalue())
+        return refused(call_id, Manifest([], problem))
 
     def _kill_leftovers(self, leftovers: list[Process]) -> dict[str, str]:
         """Returns the files that they were writing, with their commands."""
@@ -421,12 +448,15 @@ class Relay:
         file = self._objects.pop(sha256, None)
         if file is None:
             self._trim_objects()
-            query = {"uri": next(uri for uri in uris if uri.endswith(sha256))}
-            file = into = tempfile.TemporaryFile(dir=".")
-            patiently(lambda: self._transport.call("GET", f"{self._path}/object", into, query))
-            file.flush()
+            file = self._download(next(uri for uri in uris if uri.endswith(sha256)))
         self._objects[sha256] = file
         return f"/proc/{os.getpid()}/fd/{file.fileno()}".encode()
+
+    def _download(self, uri: str) -> IO[bytes]:
+        file = tempfile.TemporaryFile(dir=".")
+        patiently(lambda: self._transport.call("GET", f"{self._path}/object", file, {"uri": uri}))
+        file.flush()
+        return file
 
     def _trim_objects(self) -> None:
         """The objects that were used last stay."""

@@ -76,7 +76,7 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
             with suppress(Exception):
                 stream.flush()
         if used := accesses.take():
-            write_frame(answers, Kind.FILE_ACCESSES, json.dumps(used).encode())
+            write_frame(answers, Kind.FILE_ACCESSES, json.dumps(vars(used)).encode())
         if _has_children():
             write_frame(answers, Kind.HAS_CHILDREN, b"")
         write_frame(answers, kind, result.getbuffer())
@@ -101,7 +101,10 @@ def _audit(left_out: LeftOutFiles, accesses: FileAccesses) -> None:
             return
         if event not in _left_out.EVENTS:
             accesses.on_event(event, arguments)
-        elif listing := left_out.check(event, arguments, sys._getframe().f_back):
+            return
+        if event in _left_out.LISTING_EVENTS:
+            accesses.note_listed_folder(arguments[0])
+        if listing := left_out.check(event, arguments, sys._getframe().f_back):
             accesses.note_listing(listing)
 
     sys.addaudithook(on_event)

@@ -10,21 +10,32 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
 
 from ._errors import HeadroomError
-from ._file_access import ALWAYS_WRITTEN_WHOLE, is_headrooms
-from ._file_changes import SENT_VERSION, Access, Action, Change, Manifest, Stamp, copy_content, stamp_of
+from ._file_access import ALWAYS_WRITTEN_WHOLE
+from ._file_changes import (
+    SENT_VERSION,
+    Access,
+    Accesses,
+    Action,
+    Change,
+    Manifest,
+    Reads,
+    Stamp,
+    copy_content,
+    stamp_of,
+)
 from ._inotify import FolderWatch
 from ._pickling import MAX_INLINE_BYTES
 
 MAX_CHANGED_BYTES = 1 << 30
 MAX_CHANGED_FILES = 100_000
-HOME_FOLDER = ".headroom-home"
+OWN_PREFIX = ".headroom-"
 # The times of files come from a clock that advances in steps of at most this length.
 FILE_CLOCK_STEP_S = 0.01
 CLOCK_REALTIME_COARSE = 5
@@ -43,17 +54,16 @@ class _File:
 _Folder = dict[str, "_File | _Folder"]
 
 
-def separate_home() -> None:
+def separate_home(home: Path) -> None:
     """A task's home is its sandbox, and the caches that libraries keep there are no results of a call."""
-    home = Path(os.environ.get("HOME", "/"))
-    if home.resolve() != Path.cwd():
+    if Path(os.environ.get("HOME", "/")).resolve() != Path.cwd():
         return
-    # An upload such as `.netrc` may be meant for the home. A search for other files must not find them twice.
-    names = [name for name in os.listdir() if name.startswith(".") and not is_headrooms(name)]
-    os.mkdir(HOME_FOLDER)
-    for name in names:
-        os.symlink(f"../{name}", f"{HOME_FOLDER}/{name}")
-    os.environ["HOME"] = str(home / HOME_FOLDER)
+    home.mkdir()
+    # An upload such as `.netrc` may be meant for the home.
+    for name in os.listdir():
+        if name.startswith(".") and not name.startswith(OWN_PREFIX):
+            (home / name).symlink_to(Path.cwd() / name)
+    os.environ["HOME"] = str(home)
 
 
 class Sandbox:
@@ -63,7 +73,10 @@ class Sandbox:
         self._root = os.getcwd()
         self._start_folder = start_folder
         self._watch = FolderWatch(self._root)
-        self._worker = uuid.uuid4().hex
+        self.worker = uuid.uuid4().hex
+        # It counts the manifests that have changes.
+        self.sequence = 0
+        self._sequence_by_path: dict[str, int] = {}
         self._tree: _Folder = {}
         self._newest_change_ns = 0
         self._version = SENT_VERSION
@@ -87,14 +100,61 @@ class Sandbox:
         self._await_file_clock()
         return changes
 
-    def pack(self, changes: list[Change], accesses: Mapping[str, int], values: bytes | IO[bytes]) -> bytes | IO[bytes]:
+    def version_of(self, path: str) -> str | None:
+        file = self._find(path)
+        return file.version if isinstance(file, _File) else None
+
+    def has_newer_change(self, path: str, sequence: int) -> bool:
+        """Whether a later manifest than this one has changed the path, or a thread has done so since the last."""
+        if self._sequence_by_path.get(path, 0) > sequence:
+            return True
+        file = self._find(path)
+        with suppress(OSError):
+            return isinstance(file, _File) and file.stamp != stamp_of(os.lstat(path))
+        return False
+
+    def adopt(self, path: str, version: str) -> None:
+        """Takes the path as it is now for no call's change. `finish_adopting` has to follow."""
+        self._version = version
+        while (parent := posixpath.dirname(path)) and self._is_new_folder(parent):
+            path = parent
+        if _is_folder(path) and not self._is_new_folder(path):
+            return
+        self._written = {path}
+        for _ in self._compare_path(path):
+            pass
+
+    def finish_adopting(self, paths: Iterable[str]) -> None:
+        self._watch.forget(paths)
+        self._await_file_clock()
+
+    def _is_new_folder(self, path: str) -> bool:
+        return _is_folder(path) and not isinstance(self._find(path), dict)
+
+    def _find(self, path: str) -> _File | _Folder | None:
+        found: _File | _Folder | None = self._tree
+        for name in path.split("/"):
+            found = found.get(name) if isinstance(found, dict) else None
+        return found
+
+    def pack(
+        self, changes: list[Change], removed: list[str], reads: Reads | None, values: bytes | IO[bytes]
+    ) -> bytes | IO[bytes]:
         """Puts the files in front of a call's values. Raises `HeadroomError` if they cannot reach the caller."""
+        if not (changes or removed or reads):
+            return values
         _check_limits(changes)
+        self.sequence += bool(changes)
+        self._sequence_by_path.update((change.path, self.sequence) for change in changes)
+        if reads:
+            paths = list(map(self._from_start, reads.paths))
+            reads = replace(reads, paths=paths, listed_patterns=list(map(self._from_start, reads.listed_patterns)))
         manifest = Manifest(
-            [self._for_caller(change, accesses) for change in changes],
-            worker=self._worker,
-            read_paths=[self._from_start(path) for path, access in accesses.items() if access == Access.READ],
-            listed_patterns=[self._from_start(path) for path, access in accesses.items() if access == Access.LISTED],
+            list(map(self._for_caller, changes)),
+            worker=self.worker,
+            sequence=self.sequence,
+            removed_paths=list(map(self._from_start, removed)),
+            reads=reads,
         )
         if not changes and isinstance(values, bytes):
             head = io.BytesIO()
@@ -117,16 +177,9 @@ class Sandbox:
             file.seek(0)
             return file.read()
 
-    def _for_caller(self, change: Change, accesses: Mapping[str, int]) -> Change:
-        access = Access(accesses.get(change.path, Access.MODIFIED))
-        is_whole = ALWAYS_WRITTEN_WHOLE.search(change.path)
-        if change.action == Action.LINK or (is_whole and change.path not in accesses):
-            access = Access.REPLACED
-        elif access in (Access.READ, Access.LISTED):
-            # Such as a checkpoint from which the call would have gone on.
-            access = Access.REWRITTEN if is_whole else Access.MODIFIED
+    def _for_caller(self, change: Change) -> Change:
         target = self._relative_target(change) if change.action == Action.LINK else ""
-        return replace(change, path=self._from_start(change.path), access=access, link_target=target)
+        return replace(change, path=self._from_start(change.path), link_target=target)
 
     def _from_start(self, path: str) -> str:
         return posixpath.relpath(f"/{path}", f"/{self._start_folder}")
@@ -164,7 +217,7 @@ class Sandbox:
 
     def _compare(self, path: str, folder: _Folder, name: str) -> Iterator[Change]:
         """Also brings `folder` up to date."""
-        if name == "__pycache__" or is_headrooms(path):
+        if name == "__pycache__" or name.startswith(OWN_PREFIX):
             return
         status = None
         with suppress(FileNotFoundError, NotADirectoryError):
@@ -198,6 +251,21 @@ class Sandbox:
             new_mode=None if old and old.mode == status.st_mode else status.st_mode & 0o777,
             link_target=os.readlink(path) if is_link else "",
         )
+
+
+def with_access(change: Change, accesses: Accesses) -> Change:
+    access = Access(accesses.by_path.get(change.path, Access.MODIFIED))
+    is_whole = ALWAYS_WRITTEN_WHOLE.search(change.path)
+    if change.action == Action.LINK or (is_whole and change.path not in accesses.by_path):
+        access = Access.REPLACED
+    elif access in (Access.READ, Access.LISTED, Access.REMOVED):
+        # Such as a checkpoint from which the call would have gone on.
+        access = Access.REWRITTEN if is_whole else Access.MODIFIED
+    return replace(change, access=access)
+
+
+def _is_folder(path: str) -> bool:
+    return os.path.isdir(path) and not os.path.islink(path)
 
 
 def _file_clock_ns() -> int:

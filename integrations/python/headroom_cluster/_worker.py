@@ -5,7 +5,9 @@ Any Python 3 has to be able to read this file, so that it can report its version
 
 import json
 import os
+import shutil
 import sys
+import tempfile
 
 # Among the folders of the import order, it stands for the standard library.
 STANDARD_LIBRARY = "/stdlib"
@@ -20,13 +22,16 @@ def main() -> None:
     caller = settings["python"]
     if own != caller:
         sys.exit(f"the task has Python {own}, and your functions need {caller}; use Options(image='python:{caller}')")
-    # A function may change the working directory.
-    sys.path[0] = bundle = os.path.abspath(bundle)
     if not pipes:
+        # Calls must not find the worker's files among theirs. An isolated task's `/tmp` is deleted when it exits.
+        is_isolated = "HEADROOM_HIDDEN_PATHS" in os.environ
+        own_folder = tempfile.mkdtemp(prefix=".headroom-worker-", dir="/tmp" if is_isolated else os.getcwd())
+        bundle = shutil.move(bundle, own_folder)
+        sys.path[0] = bundle
         sys.path.insert(1, os.path.join(bundle, "headroom_cluster", RELAY_PACKAGES))
         from headroom_cluster._relay import Relay
 
-        Relay([sys.executable, bundle, settings_json], settings).run()
+        Relay([sys.executable, bundle, settings_json], settings, own_folder).run()
     # Before the caller's modules can hide those of the standard library.
     from headroom_cluster import _runner
 

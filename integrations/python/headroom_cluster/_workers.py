@@ -113,6 +113,8 @@ class Workers:
             "import_order": _import_order(self.inputs.directory),
             "folder": self._folder,
             "is_lent": self._is_lent,
+            "unsent_logs": [name for name in ("stdout", "stderr") if Path(name) not in self.inputs.stamps],
+            "is_sole_worker": self.count == 1,
             "requirements": self.inputs.requirements,
             "addresses": self._client._transport.addresses,
         }

@@ -6,10 +6,13 @@ use axum::{
     Extension, Json,
     extract::{Path, Query, State},
 };
-use headroom_jobs::calls::{Call, Outcome, Text};
+use headroom_jobs::calls::{Call, Outcome, SharedFiles, Text};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 use tonic::Status;
+
+/// An executor merges its objects, so that their number grows with the logarithm of their size.
+const MAX_SHARED_OBJECTS: usize = 128;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -20,8 +23,9 @@ pub(super) struct Update {
     keep: Option<BTreeSet<u64>>,
     release: Vec<u64>,
     calls: Vec<Call>,
-    /// Finished calls that have to run again, because the store has lost an argument or the result.
+    /// Finished calls that have to run again, because they have lacked an argument or a file, or their result is lost.
     repeats: Vec<Call>,
+    files: SharedFiles,
     close: bool,
 }
 
@@ -111,13 +115,18 @@ pub(super) async fn update(
         Ok(pool) => pool,
         Err(phase) => return Ok(Json(Updated { phase, ..Updated::default() })),
     };
-    let named = update.calls.iter().chain(&update.repeats).flat_map(|call| &call.objects).collect();
+    if update.files.objects.len() > MAX_SHARED_OBJECTS {
+        let message = format!("the shared files may have at most {MAX_SHARED_OBJECTS} objects");
+        return Err(Status::invalid_argument(message).into());
+    }
+    let of_calls = update.calls.iter().chain(&update.repeats).flat_map(|call| &call.objects);
+    let named = of_calls.chain(&update.files.objects).collect();
     let missing = objects::missing(&pools, &pool, rights.are_all(), named).await?;
     let epoch = pool.epoch.clone();
     let max_bytes = pools.max_bytes(&pool);
     let is_closing = update.close;
     let updated = pools.change(&pool, move |state| {
-        let Update { keep, release, calls, repeats, close, .. } = update;
+        let Update { keep, release, calls, repeats, files, close, .. } = update;
         let phase = state.contact();
         if close {
             state.queue.close();
@@ -129,6 +138,7 @@ pub(super) async fn update(
                 state.queue.release(id);
             }
             if missing.is_empty() && phase == Phase::Open {
+                state.queue.share(files);
                 for call in repeats {
                     state.queue.repeat(call);
                 }

@@ -45,6 +45,9 @@ pub(super) async fn report(
         if Instant::now() >= hands_out_from {
             orders.calls = state.queue.hand_out(worker, max_calls);
         }
+        if !orders.calls.is_empty() {
+            orders.files = state.queue.shared_files().clone();
+        }
         orders.must_exit |= state.queue.is_closed() || state.is_cancelled;
         orders
     };

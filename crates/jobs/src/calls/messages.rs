@@ -22,6 +22,16 @@ pub struct Call {
     pub objects: Vec<String>,
 }
 
+/// The files that earlier calls have written. A worker brings its sandbox up to date with them before its next call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SharedFiles {
+    /// The executor counts them from 1.
+    pub revision: u64,
+    /// The URIs of the files in the store that describe and hold them.
+    pub objects: Vec<String>,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
@@ -86,6 +96,7 @@ pub enum Change {
     Finish(Outcome),
     Release(u64),
     Totals(Totals),
+    Share(SharedFiles),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +121,9 @@ pub struct Report {
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Orders {
     pub calls: Vec<Call>,
+    /// What those calls must find.
+    #[serde(skip_serializing_if = "is_default")]
+    pub files: SharedFiles,
     /// Those of its calls that it has to drop.
     pub cancelled: Vec<u64>,
     /// The outcomes that it has to put into the store, and report again.

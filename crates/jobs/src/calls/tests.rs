@@ -65,6 +65,27 @@ fn a_preemption_uses_no_retry_and_a_failure_does() {
     assert_eq!(endings(&queue), [(1, Ending::Failed)]);
 }
 
+#[test]
+fn shared_files_stay_while_a_worker_may_download_them_and_survive_a_restart() {
+    let files =
+        |revision: u64| SharedFiles { revision, objects: vec![format!("files-{revision}")] };
+    let mut queue = with_calls(1);
+    queue.share(files(1));
+    take(&mut queue, first(0), 1);
+    for revision in [2, 3, 2] {
+        queue.share(files(revision));
+    }
+    let named = |queue: &Queue| ["files-1", "files-2", "files-3"].map(|uri| queue.names(uri));
+    assert_eq!(named(&queue), [true, false, true]);
+    for restored in [Queue::restore(queue.snapshot()), Queue::restore(queue.changes.clone())] {
+        assert_eq!((restored.shared_files(), named(&restored)), (&files(3), [false, false, true]));
+    }
+    fail(&mut queue, first(0), 0);
+    assert_eq!(named(&queue), [false, false, true]);
+    queue.close();
+    assert_eq!(named(&queue), [false; 3]);
+}
+
 fn report_interruption(queue: &mut Queue, now: Time, worker: WorkerId, cause: CallInterruption) {
     let failure = Failure { interruption: Some(cause), ..Failure::default() };
     let report = Report { outcomes: vec![Outcome::failed(1, failure)], ..Report::default() };

@@ -99,9 +99,12 @@ fn the_executor_passes_its_tests() {
 #[ignore = "cargo xtask test python"]
 fn the_files_that_calls_write_reach_the_laptop() {
     let cluster = start();
-    let done = cluster.laptop.shell("ann").spawn("python /mnt/tests/python/call_files.py -v");
-    let done = done.done_within(3 * LONG);
-    assert_eq!(done.code, 0, "{}", done.err);
+    let ann = cluster.laptop.shell("ann");
+    let files = ["call_files", "shared_files"];
+    for tests in files.map(|file| ann.spawn(&format!("python /mnt/tests/python/{file}.py -v"))) {
+        let done = tests.done_within(3 * LONG);
+        assert_eq!(done.code, 0, "{}", done.err);
+    }
 }
 
 /// The calls take until a file on the nodes is there.

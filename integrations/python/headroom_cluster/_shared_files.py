@@ -1,0 +1,263 @@
+"""Passes the files that calls have changed on to all workers, so that later calls find them as the caller has them.
+
+They travel in segments, of which a worker downloads those that are new to it. Each segment is less than half as large
+as the one before, so there are few, and a file is sent again only a few times. `_catch_up.py` is the worker's side.
+"""
+
+import mmap
+import os
+import posixpath
+import stat
+import tempfile
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path, PurePosixPath
+from typing import IO
+
+from ._file_changes import (
+    COPY_BYTES,
+    MAX_SHARED_BYTES,
+    MAX_UNASKED_BYTES,
+    Action,
+    Change,
+    Index,
+    Reads,
+    Stamp,
+    stamp_of,
+)
+from ._file_versions import Versions, folder_lock, is_edit, note_edit
+from ._inotify import FolderWatch
+from ._path_table import PathTable
+from ._spool import Spool, SpooledObject
+
+# Further files are not passed on.
+MAX_FILES = 200_000
+# What a file weighs besides its content.
+ENTRY_BYTES = 256
+
+
+@dataclass
+class _File:
+    """Or a folder, a link, or the absence of one."""
+
+    source: Path | None
+    """`None`: it is the caller's own, which no worker may get."""
+    workers: set[str] = field(default_factory=set)
+    """Those that have its last change without a revision."""
+    revision: int | None = None
+    """The first that has its last change."""
+    stamp: Stamp | None = None
+    shared_bytes: int = 0
+    is_withheld: bool = False
+
+
+@dataclass(frozen=True)
+class _Segment:
+    paths: set[str]
+    workers: set[str]
+    weight_bytes: int
+    objects: tuple[SpooledObject, SpooledObject]
+
+
+@dataclass(frozen=True)
+class Revision:
+    number: int = 0
+    objects: tuple[SpooledObject, ...] = ()
+    """The index and the contents of each segment, the oldest first."""
+
+
+class SharedFiles:
+    """Paths are relative to the sandbox. Its methods need `folder_lock`, which only `current_revision` takes."""
+
+    def __init__(self, versions: Versions) -> None:
+        self._versions = versions
+        self._spool = Spool()
+        self._files: PathTable[_File] = PathTable()
+        self._received: dict[str, tuple[int, int]] = {}
+        self._max_bytes = MAX_UNASKED_BYTES
+        self._shared_bytes = 0
+        self._segments: list[_Segment] = []
+        self._revision = Revision()
+        # What the next revision adds.
+        self._is_outdated = False
+        self._new_paths: set[str] = set()
+        self._new_workers: set[str] = set()
+        self._watch: FolderWatch | None = None
+        self._watched_folders: set[str] = set()
+        # The last change of a file that was sent, whose old content a program would read without an error.
+        self._last_of_sent: str | None = None
+
+    def note_received(self, worker: str, sequence: int) -> None:
+        last, count = self._received.get(worker, (0, 0))
+        self._received[worker] = (max(last, sequence), count + 1)
+        self._new_workers.add(worker)
+        self._is_outdated = True
+
+    def note_change(self, path: str, source: Path, worker: str) -> None:
+        if file := self._renew(path):
+            file.source = source
+            file.workers = {worker}
+            if self._versions.was_sent(source):
+                self._last_of_sent = path
+
+    def note_equal(self, path: str, source: Path, worker: str) -> None:
+        if file := self._renew(path):
+            file.source = source
+            file.workers.add(worker)
+
+    def note_refusal(self, path: str, worker: str) -> None:
+        """The worker has to take its change back."""
+        if file := self._renew(path):
+            file.workers.discard(worker)
+            if self._versions.was_sent(self._versions.root / path):
+                file.source = file.source or self._versions.root / path
+
+    def _renew(self, path: str) -> _File | None:
+        if path not in self._files.values:
+            if len(self._files.values) >= MAX_FILES:
+                return None
+            self._files.put(path, _File(None))
+        self._new_paths.add(path)
+        file = self._files.values[path]
+        file.revision = None
+        return file
+
+    def was_changed_by_another(self, path: str, worker: str) -> bool:
+        file = self._files.values.get(path)
+        return file is not None and bool(file.workers) and worker not in file.workers
+
+    def lacked_by(self, worker: str, reads: Reads) -> str | None:
+        """A file that the call may have needed, and whose last change its worker did not have."""
+        paths: Iterable[str] = reads.paths
+        if reads.has_raised:
+            paths = self._files.values
+        elif reads.has_started_program and self._last_of_sent:
+            paths = [*paths, self._last_of_sent]
+        for path in self._files.used(paths, reads.listed_patterns):
+            file = self._files.values[path]
+            if worker not in file.workers and (file.revision is None or file.revision > reads.revision):
+                return path
+        return None
+
+    def stop_withholding(self) -> None:
+        if self._max_bytes < MAX_SHARED_BYTES:
+            self._max_bytes = MAX_SHARED_BYTES
+            self._new_paths.update(path for path, file in self._files.values.items() if file.is_withheld)
+            self._is_outdated = True
+
+    def current_revision(self) -> Revision:
+        with folder_lock:
+            self._new_paths.update(self._edited_paths())
+            if self._is_outdated or self._new_paths:
+                self._is_outdated = False
+                self._add_segment()
+            return self._revision
+
+    def _edited_paths(self) -> list[str]:
+        if self._watch is None:
+            return []
+        paths: Iterable[str] | None = self._watch.take_changed()
+        if paths is None or not self._watched_folders.isdisjoint(paths):
+            paths = self._files.values
+            for folder in self._watched_folders:
+                self._add_watch(folder)
+        files = self._files.values
+        return [path for path in paths if path in files and files[path].stamp != _stamp(_status(files[path].source))]
+
+    def _add_watch(self, folder: str) -> None:
+        self._watch = self._watch or FolderWatch(str(self._versions.root))
+        if (self._versions.root / folder).is_dir():
+            self._watch.add(folder)
+
+    def _add_segment(self) -> None:
+        number = self._revision.number + 1
+        paths = self._new_paths
+        workers = self._new_workers
+        self._new_paths = set()
+        self._new_workers = set()
+        weight_bytes = ENTRY_BYTES * (1 + len(workers)) + self._allot(paths, number)
+        while self._segments and self._segments[-1].weight_bytes <= 2 * weight_bytes:
+            older = self._segments.pop()
+            weight_bytes += sum(ENTRY_BYTES + self._files.values[path].shared_bytes for path in older.paths - paths)
+            weight_bytes += ENTRY_BYTES * len(older.workers - workers)
+            paths |= older.paths
+            workers |= older.workers
+        with tempfile.TemporaryFile() as contents:
+            changes = [self._pack(path, contents) for path in sorted(paths)]
+            received = {worker: self._received[worker] for worker in workers}
+            index = Index(changes, received, self._max_bytes == MAX_SHARED_BYTES)
+            objects = (self._spool.add(memoryview(index.encode())), self._spool_file(contents))
+        self._segments.append(_Segment(paths, workers, weight_bytes, objects))
+        self._revision = Revision(number, tuple(it for segment in self._segments for it in segment.objects))
+
+    def _allot(self, paths: set[str], revision: int) -> int:
+        """Decides which files are withheld, the largest first. Returns the weight of the others."""
+        folders = {parent.as_posix() for path in paths for parent in PurePosixPath(path).parents}
+        for folder in {"" if it == "." else it for it in folders} - self._watched_folders:
+            self._watched_folders.add(folder)
+            self._add_watch(folder)
+        files = [self._files.values[path] for path in paths]
+        self._shared_bytes -= sum(file.shared_bytes for file in files)
+        sizes = [(status.st_size if (status := _status(file.source)) and _is_file(status) else 0) for file in files]
+        for size_bytes, file in sorted(zip(sizes, files, strict=True), key=lambda it: it[0]):
+            file.revision = file.revision or revision
+            file.is_withheld = self._shared_bytes + size_bytes > self._max_bytes
+            file.shared_bytes = 0 if file.is_withheld else size_bytes
+            self._shared_bytes += file.shared_bytes
+        return sum(ENTRY_BYTES + file.shared_bytes for file in files)
+
+    def _pack(self, path: str, contents: IO[bytes]) -> Change:
+        file = self._files.values[path]
+        status = _status(file.source)
+        file.stamp = _stamp(status)
+        absent = Change(path, Action.REMOVE)
+        if file.source is None or status is None:
+            return absent
+        if stat.S_ISDIR(status.st_mode):
+            return Change(path, Action.MAKE_FOLDER)
+        version = self._versions.of(file.source, status)
+        # The caller may have put a secret there.
+        if is_edit(version) and "/." in f"/{path}" and not self._versions.was_sent(file.source):
+            return absent
+        version = version or note_edit(file.source, status)
+        if stat.S_ISLNK(status.st_mode):
+            target = os.readlink(file.source)
+            leads_out = posixpath.normpath(posixpath.join(path, "..", target)).partition("/")[0] in ("", "..")
+            return absent if leads_out else Change(path, Action.LINK, new_version=version, link_target=target)
+        withheld = Change(path, Action.WITHHOLD, new_version=version)
+        if file.is_withheld or not _is_file(status):
+            return withheld
+        try:
+            source = file.source.open("rb")
+        except OSError:
+            return withheld
+        start = contents.tell()
+        with source:
+            # It may grow meanwhile, and then has another stamp.
+            while data := source.read(min(COPY_BYTES, start + status.st_size - contents.tell())):
+                contents.write(data)
+        return replace(withheld, action=Action.WRITE, size_bytes=contents.tell() - start, new_mode=status.st_mode)
+
+    def _spool_file(self, file: IO[bytes]) -> SpooledObject:
+        if not file.seek(0, os.SEEK_END):
+            return self._spool.add(memoryview(b"\0"))
+        with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapped, memoryview(mapped) as data:
+            return self._spool.add(data)
+
+
+def _status(source: Path | None) -> os.stat_result | None:
+    with suppress(OSError):
+        return source.lstat() if source else None
+    return None
+
+
+def _is_file(status: os.stat_result) -> bool:
+    return stat.S_ISREG(status.st_mode)
+
+
+def _stamp(status: os.stat_result | None) -> Stamp | None:
+    if status is None:
+        return None
+    # A folder's times change with its files.
+    return (0, 0, 0, 0) if stat.S_ISDIR(status.st_mode) else stamp_of(status)
