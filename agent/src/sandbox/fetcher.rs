@@ -17,7 +17,7 @@ pub(crate) mod safe_create;
 mod uri;
 
 pub use cache::{make_room, user_dir};
-pub use cleanup::remove_copies;
+pub use cleanup::{remove_copies, remove_links};
 pub use error::FetchError;
 pub use proxies::Proxies;
 pub use uri::Uri;

@@ -1,7 +1,7 @@
 //! Descriptions of containers, and their validation.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 
 use headroom_allocator_core::names::name_error;
 use serde::{Deserialize, Serialize};
@@ -280,6 +280,15 @@ impl ContainerSpec {
     /// Whether its user has sent files with it, or fetches some from it.
     pub(crate) fn has_users_files(&self) -> bool {
         !self.results().is_empty() || self.uris.iter().any(Uri::is_input)
+    }
+
+    /// Whether a result would take in a file of this name at the top of the sandbox, without naming it.
+    pub(crate) fn has_result_around(&self, name: &str) -> bool {
+        self.results().iter().any(|output| {
+            let selection = Selection::of_pattern(output);
+            let is_whole_sandbox = Path::new(output).components().all(|it| it == Component::CurDir);
+            is_whole_sandbox || selection.pattern().is_some_and(|(_, set)| set.is_match(name))
+        })
     }
 
     pub(crate) fn hosts_file(&self) -> Option<&PathBuf> {

@@ -5,7 +5,8 @@
 //! supervisor leaves the sandbox alone, and readers get the other file. If the copy is whole when the
 //! task ends, it is all that stays.
 //!
-//! Among a user's files, `*` would match the copy. So a task with inputs or results gets it only when it has exited.
+//! Among a user's files, `*` would match the copy. So a task with inputs or results gets it only when it has exited,
+//! and none if it would then be a part of a result.
 
 use super::{
     Cuts, Pace, Rotation,
@@ -82,8 +83,8 @@ impl Outputs {
                 }
                 Err(error) => return Err(error),
             };
-            let shown_later =
-                (!wants_copy && kept.is_some()).then(|| (Arc::clone(&sandbox), access));
+            let is_shown_later = !wants_copy && !launch.spec.has_result_around(name);
+            let shown_later = is_shown_later.then(|| (Arc::clone(&sandbox), access));
             let (rotation, place) = (launch.rotation, place.clone());
             let (pace, times, length, cut, lost) = Default::default();
             Ok(Files {

@@ -6,6 +6,7 @@ use super::plan::Plan;
 use super::signals;
 use crate::runtime::containers::{ContainerSpec, Layout, SupervisorSpec, batch::container_of};
 use crate::runtime::inputs;
+use crate::sandbox::archive::Selection;
 use crate::sandbox::fetcher::{self, Uri};
 use crate::sys::full_disk;
 use headroom_agent_core::failure::StartFailure;
@@ -127,9 +128,26 @@ impl TemporaryInputs {
         linked.chain(self.checkpoint_directory.clone()).collect()
     }
 
+    /// A glob of outputs matches no unchanged input. Such a link would also keep its target.
+    fn remove_matched_links(&self, layout: &Layout) {
+        let selections =
+            self.saved_paths.iter().map(|it| Selection::of_pattern(&it.to_string_lossy()));
+        let globs = Vec::from_iter(selections.filter_map(|it| it.pattern()));
+        let is_matched = |path: &Path| globs.iter().any(|(_, set)| set.is_match(path));
+        for uri in self.uris.iter().filter(|_| !globs.is_empty()) {
+            if let (Some(input), Ok(sandbox)) =
+                (inputs::open(layout, uri), layout.open_sandbox(&self.sandbox))
+                && let Err(error) = fetcher::remove_links(uri, &input, &sandbox, is_matched)
+            {
+                log_line!("the links of {uri} stay in the sandbox: {error}");
+            }
+        }
+    }
+
     /// `dir`: that of the container. What cannot be removed goes with the sandbox.
     pub(crate) fn remove(mut self, dir: &Path) {
         let Some(layout) = Layout::of_container(dir) else { return };
+        self.remove_matched_links(&layout);
         let kept = self.kept_paths(dir);
         for uri in &mut self.uris {
             uri.keep.extend_from_slice(&kept);

@@ -9,7 +9,7 @@ use crate::{
     sys::safe_path,
 };
 use nix::{
-    fcntl::{AtFlags, OFlag},
+    fcntl::{AtFlags, OFlag, readlinkat},
     sys::stat::{SFlag, fstatat},
     unistd::{UnlinkatFlags, unlinkat},
 };
@@ -65,6 +65,42 @@ pub fn remove_copies(uri: &Uri, input: &File, sandbox: &OwnedFd) -> io::Result<(
             }
         }
         Some(_) => {}
+    }
+    Ok(())
+}
+
+/// Removes the unchanged symbolic links of an input that `is_matched`, unless they lead to a directory, in which a
+/// result may be.
+///
+/// # Errors
+/// `input` cannot be read.
+pub fn remove_links(
+    uri: &Uri,
+    input: &File,
+    sandbox: &OwnedFd,
+    is_matched: impl Fn(&Path) -> bool,
+) -> io::Result<()> {
+    let name = uri.file_name().map_err(io::Error::other)?;
+    if !matches!(uri.archive_kind(&name), Some(Kind::Tar)) {
+        return Ok(());
+    }
+    let open_dir = |path: &Path| safe_path::open(sandbox, path, OFlag::O_PATH | OFlag::O_DIRECTORY);
+    for entry in tar::Archive::new(input).entries_with_seek()? {
+        let entry = entry?;
+        let path: PathBuf =
+            entry.path()?.components().filter(|it| *it != Component::CurDir).collect();
+        if entry.header().entry_type().is_symlink()
+            && is_matched(&path)
+            && !uri.keeps(&path)
+            && let (Some(parent), Some(name)) = (path.parent(), path.file_name())
+            && let Ok(parent) = open_dir(&Path::new(".").join(parent))
+            && let Ok(target) = readlinkat(&parent, name)
+            && entry.link_name()?.is_some_and(|sent| sent == Path::new(&target))
+            && !fstatat(&parent, name, AtFlags::empty())
+                .is_ok_and(|it| it.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFDIR.bits())
+        {
+            let _ = unlinkat(&parent, name, UnlinkatFlags::NoRemoveDir);
+        }
     }
     Ok(())
 }

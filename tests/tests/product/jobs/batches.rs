@@ -101,7 +101,7 @@ fn each_task_finds_its_input_files_and_nothing_else() {
     submit(&cluster, "--dir in", more);
     assert_eq!(exit_code(&cluster, "many"), 0);
     assert_eq!(attempts(&cluster).len(), TASKS);
-    let expected = |it| format!("==> many-{it} <==\n{it}\n700 a b c d e f out stderr stdout abc\n");
+    let expected = |it| format!("==> many-{it} <==\n{it}\n700 a b c d e f out abc\n");
     let output = cluster.expect_success(&["job", "logs", "many"]);
     assert_eq!(output, String::from_iter((1..=TASKS).map(expected)));
     assert_eq!(in_workspace(&cluster, &["job", "fetch", "many", "got"]).code, 0);

@@ -225,13 +225,16 @@ fn an_owners_pause_fails_neither_a_task_nor_its_gang() {
     let waits = "echo ready; [ $HEADROOM_ATTEMPT != 1 ] ||";
     ann.out(&format!(
         "headroom run --queue -n timed --constraint @hostname=node2 sh -c '{waits} timeout 15 sleep 600'
-        headroom gang -n 2 --per-node 1 --queue --name ranks sh -c '{waits} {{ [ $(hostname) = node1 ] || sleep 600; timeout 15 sleep 600; }}'"
+        headroom gang -n 2 --per-node 1 --queue --name ranks sh -c '{waits} {{ [ $(hostname) = node1 ] || sleep 600; timeout 15 sleep 600; }}'
+        headroom gang -n 2 --per-node 1 --queue --name hasty sh -c '{waits} {{ until [ -e /mnt/gives-up ]; do sleep 0.1; done; false; }}'"
     ));
     ann.until(
-        "headroom logs timed | grep ready; [ $(headroom job logs ranks | grep -c ready) = 2 ]",
+        "headroom logs timed | grep ready; [ $({ headroom job logs ranks; headroom job logs hasty; } | grep -c ready) = 4 ]",
     );
     cluster.nodes[1].shell("root").out("headroom lending pause --for 20s --local=/srv/state");
-    ann.out("headroom wait timed ranks");
+    // This rank gives up on its peer before a pause would excuse a single task.
+    cluster.nodes[0].shell("root").out("sleep 3; touch /mnt/gives-up");
+    ann.out("headroom wait timed ranks hasty");
     assert_eq!(causes(ann, "timed")[0], "paused");
 }
 
@@ -351,5 +354,19 @@ fn a_wildcard_matches_no_log_among_the_files_of_a_user() {
     assert_eq!(ann.out("headroom job fetch lists >&2; sort -u lists/*/list"), "*");
     assert_eq!(ann.out("headroom logs lists-20"), "20");
     assert_eq!(ann.out("headroom job fetch lists-7 . -o stdout >&2; cat stdout"), "7");
+    let all = "mkdir all; cd all; headroom run -o '*' sh -c 'echo log; touch new' >&2; echo *";
+    assert_eq!(ann.out(all), "new");
     assert_eq!(ann.out("headroom run -o stdout echo named > /dev/null; cat stdout"), "named");
+}
+
+#[test]
+fn a_glob_of_outputs_matches_no_unchanged_link_among_the_inputs() {
+    needs!(Git);
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("mkdir project; cd project; touch a.txt; ln -s a.txt link.txt");
+    ann.out("cd project; headroom run --dir . -o '*.txt' touch new.txt; rm new.txt");
+    ann.out("cd project; headroom run --dir . --array 1-40 -n idle -o '*.txt' true");
+    ann.fails("headroom wait idle", "*.txt");
+    assert_eq!(ann.out("headroom job history idle --csv | grep -c failed"), "40");
 }

@@ -1,19 +1,13 @@
 //! Questions about a result that need no archive.
 
 use super::{Listing, NamedLink, PackError, Purpose, Root, Selection};
-use std::{
-    path::{Path, PathBuf},
-    time::SystemTime,
-};
+use std::{path::Path, time::SystemTime};
 
 impl Listing {
     /// Whether [`Self::of_result`] would have anything. It does not read a directory that the output itself names.
     pub(crate) fn has_result(root: &Root, output: &Selection) -> Result<bool, PackError> {
         if output.pattern().is_some() {
-            // The sandbox has these whatever the task writes.
-            let is_own =
-                |path: &PathBuf| !["stdout", "stderr"].iter().any(|log| path == Path::new(log));
-            return Ok(Self::of_result(root, output)?.entries.keys().any(is_own));
+            return Ok(!Self::of_result(root, output)?.is_empty());
         }
         let path = Path::new(&output.path);
         let mut listing = Self::new(root, Purpose::Result);
