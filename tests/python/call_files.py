@@ -1,9 +1,12 @@
 """The files that the calls of an `Executor` write. `lent_servers/python_client.rs` starts the cluster."""
 
 import contextlib
+import functools
 import importlib.util
+import mmap
 import os
 import shutil
+import sqlite3
 import subprocess
 import sys
 import tempfile
@@ -15,6 +18,8 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import headroom_cluster.joblib  # noqa: F401
+import joblib
 from headroom_cluster import Client, Executor, HeadroomError, JobFailed, Options, attach
 from headroom_cluster._calls import Calls
 from headroom_cluster._reader import ObjectLost, Reader
@@ -136,7 +141,7 @@ class CallFiles(unittest.TestCase):
             for name, change in conflicts.items():
                 first.submit(change).result()
                 before = Path(name).read_text()
-                with self.assertRaisesRegex(HeadroomError, f"^{name} was changed by two calls.*of its own") as raised:
+                with self.assertRaisesRegex(HeadroomError, f"^{name} (was not sent|is another version)") as raised:
                     second.submit(change).result()
                 self.assertEqual(Path(name).read_text(), before)
                 self.assertEqual(len(Path(str(raised.exception).split()[-1], name).read_text()), len(before))
@@ -236,24 +241,102 @@ class CallFiles(unittest.TestCase):
 
     def test_a_large_file_is_passed_on_once_a_call_has_lacked_it(self) -> None:
         readers: dict[str, Callable[[], int]] = {
-            "open": lambda: len(Path("out/large").read_bytes()),
-            "glob": lambda: sum(path.stat().st_size for path in Path("out").glob("*")),
-            "program that fails": lambda: int(subprocess.check_output("wc -c < out/large", shell=True)),
-            "program that lists": lambda: int(subprocess.check_output("cat /dev/null out/* | wc -c", shell=True)),
+            "open": lambda: Path("out/large").read_text().count("x"),
+            "pipe": lambda: int(subprocess.check_output("cat out/large | tr -cd x | wc -c", shell=True)),
+            "copy": lambda: int(subprocess.check_output("cp out/large copy; tr -cd x < copy | wc -c", shell=True)),
+            "crash": lambda: len(Path("out/large").read_text().strip("\0")) or os.abort(),
         }
-        for name, read in readers.items():
+        movers = ["mv out moved", "mkdir moved; ln out/large moved; rm -f out/large"]
+        calls = readers | {line: functools.partial(shell, line) for line in movers}
+        for name, call in calls.items():
+            self.setUp()
             with self.subTest(name), mock.patch("headroom_cluster._shared_files.MAX_UNASKED_BYTES", 1000):
-                shutil.rmtree("out", ignore_errors=True)
                 with Executor(2, output=False) as executor:
-                    executor.submit(shell, "mkdir out; touch out/small; head -c 5000 /dev/zero > out/large").result()
+                    executor.submit(write, "out/large", "x" * 5000).result()
                     restart_worker(executor)
-                    self.assertEqual(executor.submit(read).result(), 5000)
+                    self.assertEqual(executor.submit(os.path.getsize, "out/large").result(), 5000)
+                    value = executor.submit(call).result()
+                self.assertEqual(value if name in readers else files()["moved/large"].count("x"), 5000)
         limits = mock.patch.multiple("headroom_cluster._shared_files", MAX_UNASKED_BYTES=1000, MAX_SHARED_BYTES=1000)
         with limits, Executor(1) as executor:
             executor.submit(write, "larger", "x" * 5000).result()
             restart_worker(executor)
             self.assertRaisesRegex(HeadroomError, "needs larger", executor.submit(Path("larger").read_text).result)
-            self.assertRaises(KeyError, executor.submit(lambda: {0: 0}[1]).result)
+            executor.submit(write, "larger", "replaced").result()
+        self.assertEqual(files()["larger"], "replaced")
+
+    def test_a_call_may_write_to_a_folder_that_was_not_sent(self) -> None:
+        os.mkdir("empty")
+        write("full/earlier", "")
+        with Executor(1) as executor:
+            executor.submit(shell, "echo -n a > empty/a").result()
+            executor.submit(Path("full/b").write_text, "b").result()
+            self.assertRaises(FileNotFoundError, executor.submit(Path("absent/c").write_text, "c").result)
+        self.assertEqual(files(), {"empty/a": "a", "full/b": "b", "full/earlier": ""})
+
+    def test_calls_that_append_to_one_file_at_the_same_time_lose_nothing(self) -> None:
+        def append(_: int) -> None:
+            write("log", "x", "a")
+            time.sleep(1)
+
+        with Executor(2) as executor, self.assertRaisesRegex(HeadroomError, "^log was changed by two calls"):
+            for _ in range(20):
+                list(executor.map(append, range(2)))
+
+    def test_calls_start_in_a_working_directory_that_git_ignores(self) -> None:
+        before = {".gitignore": "runs/", "pyproject.toml": "", "requirements.txt": "", "out": "root", "runs/1/in": ""}
+        for name, text in before.items():
+            write(name, text)
+        with contextlib.chdir("runs/1"), Executor(1) as executor, self.assertWarnsRegex(UserWarning, "leaves out"):
+            executor.submit(write, "out", "trial").result()
+            self.assertRaisesRegex(HeadroomError, "such as runs/1/in", executor.submit(os.listdir).result)
+        self.assertEqual(files(), {**before, "runs/1/out": "trial"})
+
+    def test_a_replaced_file_leaves_its_hard_links_alone(self) -> None:
+        write("folder/model", "old")
+        os.link("folder/model", "backup")
+        with project() as executor:
+            executor.submit(shell, "rm folder/model; echo -n first > folder/model; chmod 444 folder/model").result()
+            executor.submit(shell, "rm -f folder/model; echo -n second > folder/model; chmod 700 folder").result()
+        self.assertEqual(files(), {"backup": "old", "folder/model": "second"})
+        self.assertEqual(Path("folder").stat().st_mode & 0o777, 0o700)
+
+    def test_a_call_changes_no_database_that_the_caller_has_open(self) -> None:
+        def insert() -> None:
+            with contextlib.closing(sqlite3.connect("db")) as own, own:
+                own.execute("insert into numbers values (1)")
+
+        with contextlib.closing(sqlite3.connect("db")) as database:
+            database.executescript("pragma journal_mode=wal; create table numbers(number)")
+            with project() as executor:
+                self.assertRaisesRegex(HeadroomError, "^db is open here", executor.submit(insert).result)
+            self.assertTrue(os.path.exists("db-wal"))
+        with project() as executor:
+            executor.submit(insert).result()
+        with contextlib.closing(sqlite3.connect("db")) as database:
+            self.assertEqual(database.execute("select * from numbers").fetchall(), [(1,)])
+
+    def test_joblib_s_next_executor_has_the_files_that_git_ignores(self) -> None:
+        write(".gitignore", "out/")
+        write("requirements.txt", "")
+        # The nodes lack it.
+        shutil.copytree(Path(joblib.__file__).parent, "joblib", ignore=shutil.ignore_patterns("test", "__pycache__"))
+        with joblib.parallel_config("headroom"), self.assertWarnsRegex(UserWarning, "leaves out"):
+            joblib.Parallel()([joblib.delayed(write)("out/a", "1")])
+            self.assertEqual(joblib.Parallel()([joblib.delayed(Path("out/a").read_text)()]), ["1"])
+
+    def test_a_mapping_may_stay_open_between_calls(self) -> None:
+        def set_byte(position: int) -> None:
+            if "mapping" not in vars(sys):
+                with open("bytes", "r+b") as file:
+                    vars(sys)["mapping"] = mmap.mmap(file.fileno(), 0)
+            vars(sys)["mapping"][position] = ord("x")
+
+        write("bytes", "...")
+        with project() as executor:
+            for position, expected in enumerate(["x..", "xx.", "xxx"]):
+                executor.submit(set_byte, position).result()
+                self.assertEqual(files(), {"bytes": expected})
 
     def test_no_call_builds_on_the_files_of_a_cancelled_one(self) -> None:
         def cache() -> None:

@@ -15,7 +15,7 @@ from unittest import mock
 
 from headroom_cluster._catch_up import CatchUp
 from headroom_cluster._destination import Destination
-from headroom_cluster._file_changes import Accesses, stamp_of
+from headroom_cluster._file_changes import stamp_of
 from headroom_cluster._sandbox import Sandbox
 from headroom_cluster._shared_files import Revision
 
@@ -31,6 +31,7 @@ COMMANDS = [
     "test -f {0} && chmod u+x {0}",
     "ln -sfn a link",
     "rm link",
+    "test -d d && mv -T d g && ln -s g d",
 ]
 
 
@@ -41,6 +42,11 @@ def tree(root: Path) -> dict[str, object]:
         return None if path.is_dir() else (path.read_text(), path.stat().st_mode & 0o100)
 
     return {path.relative_to(root).as_posix(): describe(path) for path in root.rglob("*")}
+
+
+def file_times(root: Path) -> dict[Path, int]:
+    files = (path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
+    return {path.relative_to(root): path.stat().st_mtime_ns for path in files}
 
 
 def shell(line: str, folder: Path) -> None:
@@ -70,7 +76,6 @@ class Worker:
         shell(line, self.folder)
         with contextlib.chdir(self.folder):
             changes = self._sandbox.take_changes()
-            assert not self._catch_up.needs_withheld_files(changes, Accesses(), [], has_raised=False)
             result = self._sandbox.pack(changes, [], None, b"")
         return io.BytesIO(result) if isinstance(result, bytes) else result
 
@@ -112,6 +117,7 @@ class SharedFiles(unittest.TestCase):
                 worker.catch_up(self.destination.shared.current_revision())
                 self.assertEqual(tree(worker.folder), tree(self.local), f"seed {seed}: {lines}")
             self.assertEqual(tree(self.caller), tree(self.local), f"seed {seed}: {lines}")
+            self.assertEqual(file_times(self.caller), file_times(worker.folder), f"seed {seed}: {lines}")
 
     def test_each_call_finds_the_folder_as_on_one_machine(self) -> None:
         for seed in range(8):
@@ -129,15 +135,27 @@ class SharedFiles(unittest.TestCase):
     def test_workers_follow_the_caller_s_edits_but_get_no_secret(self) -> None:
         self.start()
         worker = Worker(self.project)
-        self.receive(worker.call("mkdir cache; touch cache/x edited .env"))
+        self.receive(worker.call("mkdir cache linked; touch cache/x linked/x edited .env"))
         worker.catch_up(self.destination.shared.current_revision())
         shell("mv cache moved; echo mine > edited; echo secret > .env; echo secret > log", self.caller)
+        shell("mv linked ..; ln -s ../linked linked; echo secret > linked/x", self.caller)
         result = worker.call("echo more >> log")
         self.assertIn("log was not sent", str(self.destination.receive(result, time.time_ns())))
         worker.catch_up(self.destination.shared.current_revision())
         self.assertEqual(tree(worker.folder), tree(self.project) | {"edited": ("mine\n", 0)})
         self.receive(worker.call("echo more >> edited"))
         self.assertEqual((self.caller / "edited").read_text(), "mine\nmore\n")
+
+    def test_the_newest_folder_is_the_same_everywhere(self) -> None:
+        self.start()
+        writer = Worker(self.project)
+        self.receive(writer.call("mkdir -p runs/a runs/b runs/c; touch runs/a/x runs/c/x; touch -d 2001-01-01 runs/?"))
+        reader = Worker(self.project)
+        reader.catch_up(self.destination.shared.current_revision())
+        self.receive(writer.call("touch runs/a/y runs/c/y; touch -d 2003-01-01 runs/a; touch -d 2002-01-01 runs/c"))
+        reader.catch_up(self.destination.shared.current_revision())
+        for folder in (self.caller, reader.folder):
+            self.assertEqual([it.name for it in sorted(folder.glob("runs/*"), key=os.path.getmtime)], ["b", "c", "a"])
 
     def test_a_worker_downloads_each_file_only_a_few_times(self) -> None:
         self.start()

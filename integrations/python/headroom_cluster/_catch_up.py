@@ -2,18 +2,24 @@
 
 import io
 import os
-import posixpath
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
-from ._errors import HeadroomError
-from ._file_changes import LIBRARY_FOLDER, MAX_SHARED_BYTES, Access, Accesses, Action, Change, Index, write_file
-from ._inotify import FolderWatch, Watched
-from ._path_table import PathTable
+from ._file_changes import (
+    MAX_SHARED_BYTES,
+    Action,
+    Change,
+    Index,
+    Manifest,
+    is_behind_link,
+    set_folder_times,
+    write_file,
+)
+from ._placeholders import Placeholders
 from ._sandbox import Sandbox
 
 
@@ -22,14 +28,13 @@ class CatchUp:
 
     def __init__(self, sandbox: Sandbox, download: Callable[[str], IO[bytes]]) -> None:
         self.revision = 0
+        self.placeholders = Placeholders()
         self._sandbox = sandbox
         self._download = download
         self._applied_indexes: set[str] = set()
         self._received = (0, 0)
         self._dropped_outcomes = 0
         self._is_at_limit = False
-        self._lacking: PathTable[None] = PathTable()
-        self._listings: FolderWatch | None = None
 
     def apply(self, revision: int, uris: list[str]) -> None:
         """It comes before each call."""
@@ -38,8 +43,7 @@ class CatchUp:
             self._apply_segments([(self._read_index(index), contents) for index, contents in segments])
             self._applied_indexes = set(uris[::2])
             self.revision = revision
-        if self._listings:
-            self._listings.take_changed()
+        self.placeholders.begin_call()
 
     def may_have_dropped_files(self, dropped_outcomes: int) -> bool:
         """Whether the caller has given up further outcomes, and lacks files that the sandbox has."""
@@ -68,7 +72,8 @@ class CatchUp:
             stack.callback(self._sandbox.finish_adopting, [change.path for change, _, _ in due])
             # What a folder holds goes before it, and comes after it.
             for change, _, _ in reversed(due):
-                _clear_way(change)
+                if not is_behind_link(Path(change.path)):
+                    _clear_way(change)
                 if not os.path.lexists(change.path):
                     self._sandbox.adopt(change.path, change.new_version)
             for change, uri, offset in due:
@@ -77,66 +82,39 @@ class CatchUp:
                 # This worker has put a file in the place of a folder, which the caller does not know yet.
                 with suppress(NotADirectoryError, FileExistsError):
                     self._put(change, content)
+            paths = [(change, Path(change.path)) for change, _, _ in due]
+            set_folder_times(it for it in paths if it[1].parent.is_dir() and not is_behind_link(it[1]))
 
     def _is_due(self, change: Change) -> bool:
-        self._lacking.discard(change.path)
         if self._sandbox.has_newer_change(change.path, self._received[0]):
             return False
+        if change.path in self.placeholders and change.action != Action.WITHHOLD:
+            return True
         return not change.new_version or change.new_version != self._sandbox.version_of(change.path)
 
     def _put(self, change: Change, content: IO[bytes]) -> None:
         path = Path(change.path)
-        if change.action == Action.REMOVE:
+        self.placeholders.forget(change.path)
+        if change.action == Action.REMOVE or is_behind_link(path):
             return
         if change.action == Action.WITHHOLD:
-            self._note_lacking(change.path)
-            return
-        if change.action == Action.MAKE_FOLDER:
+            self.placeholders.make(change)
+        elif change.action == Action.MAKE_FOLDER:
             path.mkdir(parents=True, exist_ok=True)
         else:
             # With an old version, a file that exists gets the mode too.
             write_file(replace(change, old_version=""), content, path)
         self._sandbox.adopt(change.path, change.new_version)
 
-    def _note_lacking(self, path: str) -> None:
-        if LIBRARY_FOLDER.search(path):
-            return
-        folder = posixpath.dirname(path)
-        os.makedirs(folder or ".", exist_ok=True)
-        self._sandbox.adopt(path, "")
-        self._lacking.put(path, None)
-        self._listings = self._listings or FolderWatch(".", Watched.LISTINGS)
-        self._listings.add(folder)
-
-    def take_listed_folders(self) -> Iterable[str]:
-        """Those with withheld files that anything has listed since the call's start."""
-        if not self._listings or not self._lacking.values:
-            return ()
-        listed = self._listings.take_changed()
-        if listed is None and not self._is_at_limit:
-            return set(map(posixpath.dirname, self._lacking.values))
-        return listed or ()
-
-    def needs_withheld_files(
-        self, changes: list[Change], accesses: Accesses, listed_folders: Iterable[str], *, has_raised: bool
-    ) -> bool:
-        """Whether the call that has just finished must run again with them. Raises if the caller passes on no more."""
-        if not self._lacking.values:
-            return False
-        paths = [path for path, access in accesses.by_path.items() if access not in (Access.REPLACED, Access.LISTED)]
-        paths += [change.path for change in changes if change.access != Access.REPLACED]
-        # Compiled code or another program has listed these.
-        patterns = [posixpath.join(it, "*") for it in set(listed_folders).difference(accesses.listed_folders)]
-        used = next(self._lacking.used(paths, [*accesses.paths(Access.LISTED), *patterns]), None)
-        if used and self._is_at_limit:
-            raise HeadroomError(
-                f"the call needs {used}, which another worker has written, and at most {MAX_SHARED_BYTES >> 30} GiB of "
-                "such files are passed on; remove some from your folder, or use Client.submit(outputs=...)"
-            )
-        for change in changes:
-            self._lacking.discard(change.path)
-        # Nothing shows which file compiled code or another program has missed.
-        return bool(used) or has_raised and not self._is_at_limit
+    def refusal_for(self, placeholder: str) -> Manifest:
+        """For a call that has needed the file."""
+        if not self._is_at_limit:
+            return Manifest([], lacks_files=True)
+        return Manifest(
+            [],
+            f"the call needs {placeholder}, which another worker has written, and at most {MAX_SHARED_BYTES >> 30} GiB "
+            "of such files are passed on; remove some from your folder, or use Client.submit(outputs=...)",
+        )
 
 
 def _clear_way(change: Change) -> None:

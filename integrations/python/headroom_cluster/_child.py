@@ -2,6 +2,7 @@
 
 import codecs
 import os
+import re
 import selectors
 import subprocess
 import sys
@@ -104,6 +105,15 @@ class Child:
                 return leftovers
             time.sleep(EXIT_POLL_S)
             self.drain_output()
+
+    def mapped_files(self) -> set[str]:
+        """Those below the working directory that it has mapped shared and writable, as proc_pid_maps(5) shows."""
+        prefix = os.path.join(os.getcwdb(), b"")
+        with suppress(OSError):
+            maps = Path(f"/proc/{self._process.pid}/maps").read_bytes()
+            paths = re.findall(rb" rw.s \S+ \S+ \S+ +" + re.escape(prefix) + rb"(.*)", maps)
+            return set(map(os.fsdecode, paths))
+        return set()
 
     def kill(self) -> int:
         """Also kills what its calls have started. Returns its exit code, or a negative signal."""

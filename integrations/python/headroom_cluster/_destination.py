@@ -18,7 +18,18 @@ from pathlib import Path
 from typing import IO
 
 from ._errors import HeadroomError, warn
-from ._file_changes import COPY_BYTES, LIBRARY_FOLDER, SENT_VERSION, Access, Action, Change, Manifest, Stamp, write_file
+from ._file_changes import (
+    COPY_BYTES,
+    LIBRARY_FOLDER,
+    SENT_VERSION,
+    Access,
+    Action,
+    Change,
+    Manifest,
+    Stamp,
+    set_folder_times,
+    write_file,
+)
 from ._file_versions import Versions, folder_lock, is_edit, note_version
 from ._shared_files import SharedFiles
 
@@ -61,21 +72,32 @@ class Destination:
             contents_offset = result.tell()
             problems = [manifest.problem] if manifest.problem else []
             problems += self._unsent_removals(manifest)
+            problems += self._open_databases(changes)
+            removed: set[Path] = set()
             for change in _with_content(changes, result, contents_offset):
-                # The changes before it may clear its way.
-                with suppress(OSError):
-                    problems += self._conflicts(change, result, manifest.worker, submitted_ns)
+                named = self._named(change.path)
+                # A change before it clears its way.
+                if removed.isdisjoint((named, *named.parents)):
+                    with suppress(OSError):
+                        problems += self._conflicts(change, result, manifest.worker, submitted_ns)
+                if change.action == Action.REMOVE:
+                    removed.add(named)
             has_conflicts = bool(problems)
+            applied = []
             for change in _with_content(changes, result, contents_offset):
                 try:
                     if has_conflicts:
                         kept = self._keep(change, result, kept)
                     else:
-                        self._apply(change, result, manifest.worker, submitted_ns)
+                        path = self._path_of(change)
+                        self._apply(change, path, result, manifest.worker, submitted_ns)
+                        applied.append((change, path))
                 except OSError as error:
                     problems.append(f"the call's {change.path} cannot be written here: {error}")
                 except _Conflict as conflict:
                     problems.append(f"{change.path} {conflict}")
+            with suppress(OSError):
+                set_folder_times(applied)
         if len(problems) > MAX_NAMED_FILES:
             problems[MAX_NAMED_FILES:] = [f"the same holds for {len(problems) - MAX_NAMED_FILES} more files"]
         if kept:
@@ -98,7 +120,7 @@ class Destination:
         for change in manifest.changes:
             self.shared.note_refusal(self._in_sandbox(change.path), manifest.worker)
         if lacked:
-            raise FilesLacked(f"the call's worker had started again, and lacked what an earlier call did to {lacked}")
+            raise FilesLacked(f"the call has used another version of {lacked} than the calls before it have left here")
 
     def _unsent_removals(self, manifest: Manifest) -> list[str]:
         """On this machine, the call would have removed or moved files that its worker did not have."""
@@ -118,6 +140,17 @@ class Destination:
             "move it; do that here, or send it with Options(upload=['PATH:PATH'])"
             for path in sorted(unsent)
         ]
+
+    def _open_databases(self, changes: list[Change]) -> list[str]:
+        """A connection in WAL mode has the file `-shm`, and would write its own state over that of the call."""
+        problems = []
+        for name in sorted({re.sub(r"-(wal|shm)$", "", change.path) for change in changes}):
+            with suppress(OSError):
+                index = self._named(f"{name}-shm")
+                version = self._versions.of(index, index.lstat())
+                if version == SENT_VERSION or is_edit(version):
+                    problems.append(f"{name} is open here; close this SQLite database before the executor's first call")
+        return problems
 
     def _conflicts(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> list[str]:
         try:
@@ -146,14 +179,15 @@ class Destination:
             ]
         return changes
 
-    def _apply(self, change: Change, content: IO[bytes], worker: str, submitted_ns: int) -> None:
-        path = self._path_of(change)
+    def _apply(self, change: Change, path: Path, content: IO[bytes], worker: str, submitted_ns: int) -> None:
         offset = content.tell()
         name = self._in_sandbox(change.path)
         if change.action == Action.REMOVE_FOLDER:
             _remove_if_empty(path)
         elif change.action == Action.MAKE_FOLDER and not path.is_dir():
             path.mkdir(mode=0o700 | (change.new_mode or 0), parents=True)
+        elif change.action == Action.MAKE_FOLDER and change.old_version:
+            path.chmod(0o700 | (change.new_mode or 0))
         elif change.action == Action.MAKE_FOLDER or not self._is_due(change, path, content, worker, submitted_ns):
             self.shared.note_equal(name, path, worker)
             return
@@ -225,12 +259,16 @@ class Destination:
         # What a call removes, it has usually read, perhaps with compiled code.
         if change.access == Access.REPLACED and change.action != Action.REMOVE and not is_edited:
             return True
-        raise _Conflict(self._explain(change, version, is_edited=is_edited))
+        is_of_other_call = not is_edit(version) and (
+            _changed_ns(status) > submitted_ns
+            or self.shared.was_changed_by_another(self._in_sandbox(change.path), worker)
+        )
+        raise _Conflict(self._explain(change, is_of_other_call=is_of_other_call, is_edited=is_edited))
 
-    def _explain(self, change: Change, version: str | None, *, is_edited: bool) -> str:
+    def _explain(self, change: Change, *, is_of_other_call: bool, is_edited: bool) -> str:
         if self._is_attached:
             return "is here already, with other content than the call has left; attach from an empty folder"
-        if version != SENT_VERSION and not is_edit(version):
+        if is_of_other_call:
             return "was changed by two calls at the same time; give each call a file of its own, or return the data"
         if is_edited:
             return "was edited here while the call ran, and stays as it is; submit the call again with a new executor"

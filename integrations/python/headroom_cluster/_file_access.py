@@ -38,12 +38,11 @@ class FileAccesses:
         self._missed: set[str] = set()
         self._written: dict[str, Access] = {}
         self._removed: set[str] = set()
-        self._listed_folders: set[str] = set()
         self._has_started_program = False
 
     def take(self) -> Accesses | None:
         """What may have been used since the last time."""
-        sets = (self._seen, self._listed, self._missed, self._removed, self._listed_folders)
+        sets = (self._seen, self._listed, self._missed, self._removed)
         if not (any(sets) or self._written or self._has_started_program):
             return None
         read = dict.fromkeys((name for name in list(self._seen) if "__pycache__" not in name), Access.READ)
@@ -51,16 +50,12 @@ class FileAccesses:
         removed = [name for name in list(self._removed) if not _is_file(self._prefix + name)]
         by_path = dict.fromkeys(self._listed, Access.LISTED) | read | self._written
         by_path |= dict.fromkeys(removed, Access.REMOVED)
-        accesses = Accesses(dict(by_path), list(self._listed_folders), self._has_started_program)
+        accesses = Accesses(dict(by_path), self._has_started_program)
         for names in sets:
             names.clear()
         self._written = {}
         self._has_started_program = False
         return accesses
-
-    def note_listed_folder(self, path: object) -> None:
-        if (name := self._name_of(path or ".")) and len(self._listed_folders) < MAX_NOTED_FILES:
-            self._listed_folders.add("" if name == "." else name)
 
     def note_listing(self, pattern: str) -> None:
         if (name := self._name_of(pattern)) and len(self._listed) < MAX_NOTED_FILES:

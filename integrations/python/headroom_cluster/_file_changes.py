@@ -4,6 +4,9 @@ import enum
 import json
 import os
 import re
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import IO, Any
@@ -60,8 +63,6 @@ class Accesses:
     """What the Python code of a call has done. Paths are relative to the sandbox."""
 
     by_path: dict[str, int] = field(default_factory=dict)
-    listed_folders: list[str] = field(default_factory=list)
-    """Also those that it has listed for an import."""
     has_started_program: bool = False
 
     def paths(self, access: Access) -> list[str]:
@@ -80,6 +81,12 @@ class Change:
     size_bytes: int = 0
     new_mode: int | None = None
     link_target: str = ""
+    is_other_file: bool = False
+    """It has taken the place of the old one, which was not changed itself."""
+    withheld_bytes: int = 0
+    modified_ns: int | None = None
+    parent_modified_ns: int | None = None
+    """Set if the change may have added or removed a name in a folder below the sandbox."""
 
     @staticmethod
     def of_json(fields: dict[str, Any]) -> "Change":
@@ -163,7 +170,13 @@ def write_file(change: Change, content: IO[bytes], path: Path) -> None:
     if change.action == Action.LINK:
         path.unlink(missing_ok=True)
         path.symlink_to(change.link_target)
-    elif path.exists():
+        return
+    old_mode = None
+    if path.exists() and (change.is_other_file or path.stat().st_nlink > 1 or not os.access(path, os.W_OK)):
+        # Another link may be a backup, and a new file may have got the old one's inode.
+        old_mode = path.stat().st_mode
+        path.unlink()
+    if path.exists():
         # In place, because a process may have the file open or mapped.
         with path.open("r+b") as file:
             copy_content(change, content, file)
@@ -171,6 +184,38 @@ def write_file(change: Change, content: IO[bytes], path: Path) -> None:
         if change.old_version is not None and change.new_mode is not None:
             path.chmod(change.new_mode & 0o777)
     else:
-        mode = 0o666 if change.new_mode is None else change.new_mode & 0o777
+        mode = (old_mode or 0o666 if change.new_mode is None else change.new_mode) & 0o777
         with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as new_file:
             copy_content(change, content, new_file)
+    _set_time(path, change.modified_ns)
+
+
+def set_folder_times(applied: Iterable[tuple[Change, Path]]) -> None:
+    """It comes after all changes, since each can alter them."""
+    times: dict[Path, int] = {}
+    for change, path in applied:
+        if change.action == Action.MAKE_FOLDER and change.modified_ns is not None:
+            times[path] = max(change.modified_ns, times.get(path, 0))
+        if change.parent_modified_ns is not None:
+            times[path.parent] = max(change.parent_modified_ns, times.get(path.parent, 0))
+    for folder, modified_ns in times.items():
+        _set_time(folder, modified_ns)
+
+
+def is_behind_link(path: Path) -> bool:
+    return any(map(os.path.islink, path.parents))
+
+
+def parent_time(name: str, path: Path) -> int | None:
+    """`name` is the file's path in the sandbox."""
+    with suppress(OSError):
+        status = path.parent.lstat()
+        return status.st_mtime_ns if "/" in name and stat.S_ISDIR(status.st_mode) else None
+    return None
+
+
+def _set_time(path: Path, modified_ns: int | None) -> None:
+    # Only its owner may, and others may be allowed to write it.
+    with suppress(PermissionError):
+        if modified_ns is not None:
+            os.utime(path, ns=(modified_ns, modified_ns))

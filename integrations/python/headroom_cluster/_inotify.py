@@ -10,7 +10,9 @@ from contextlib import suppress
 from ._libc import call_libc
 
 # From inotify(7).
+IN_ACCESS = 0x1
 IN_MODIFY = 0x2
+IN_CLOSE_NOWRITE = 0x10
 IN_Q_OVERFLOW = 0x4000
 IN_IGNORED = 0x8000
 IN_EXCL_UNLINK = 0x4000000
@@ -23,8 +25,8 @@ READ_BYTES = 64 << 10
 class Watched(enum.IntEnum):
     # IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
     CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200
-    # IN_ACCESS, of the folders themselves.
-    LISTINGS = 0x1
+    # IN_ACCESS, IN_CLOSE_NOWRITE and IN_OPEN.
+    OPENS = 0x1 | 0x10 | 0x20
 
 
 class FolderWatch:
@@ -53,12 +55,16 @@ class FolderWatch:
         self._folders[watch] = folder
 
     def take_changed(self) -> dict[str, bool] | None:
-        """Each path with whether its file was written. `None`: anything may have changed."""
+        """Each path with whether its file was written or read. `None`: anything may have changed."""
         self._read_events()
         paths = None if self._descriptor < 0 or self._has_overflowed else self._paths
         self._paths = {}
         self._has_overflowed = False
         return paths
+
+    def has_events(self) -> bool:
+        self._read_events()
+        return bool(self._paths) or self._has_overflowed or self._descriptor < 0
 
     def forget(self, paths: Iterable[str]) -> None:
         """Drops what has happened to these so far."""
@@ -79,6 +85,6 @@ class FolderWatch:
         self._has_overflowed |= bool(mask & IN_Q_OVERFLOW)
         if mask & IN_IGNORED:
             self._folders.pop(watch, None)
-        elif watch in self._folders and bool(name) == (self._watched == Watched.CHANGES):
-            path = os.path.join(self._folders[watch], name) if name else self._folders[watch]
-            self._paths[path] = self._paths.get(path, False) or bool(mask & IN_MODIFY)
+        elif name and watch in self._folders:
+            path = os.path.join(self._folders[watch], name)
+            self._paths[path] = self._paths.get(path, False) or bool(mask & (IN_MODIFY | IN_ACCESS | IN_CLOSE_NOWRITE))

@@ -10,6 +10,7 @@ import glob
 import os
 import sys
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from types import FrameType
@@ -74,6 +75,19 @@ class LeftOutFiles:
             self._check_sent(folder, search)
             return os.path.join(folder, "*")
         return os.path.join(folder, self._glob_names) if lister == _Lister.GLOB else None
+
+    def make_parent(self, path: Any) -> None:  # noqa: ANN401
+        """For what a call creates in a folder that its caller has."""
+        with suppress(OSError, TypeError, ValueError):
+            folder = PurePosixPath(os.path.abspath(os.fsdecode(path))).parent
+            if not folder.is_relative_to(self._sandbox) or os.access(folder, os.F_OK):
+                return
+            node = self._root
+            for name in folder.parts[1:]:
+                node = node.children.get(name, _Node())
+                if node.is_left_out and node.is_folder:
+                    os.makedirs(folder)
+                    return
 
     def _check_sent(self, folder: str, search: "_Search") -> None:
         pattern = os.path.normpath(os.path.join(glob.escape(folder), search.pattern))

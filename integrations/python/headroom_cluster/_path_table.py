@@ -20,12 +20,6 @@ class PathTable(Generic[T]):
         folder, name = posixpath.split(path)
         self._names_by_folder.setdefault(folder, set()).add(name)
 
-    def discard(self, path: str) -> None:
-        if path in self.values:
-            del self.values[path]
-            folder, name = posixpath.split(path)
-            self._names_by_folder[folder].remove(name)
-
     def used(self, paths: Iterable[str], patterns: Iterable[str]) -> Iterator[str]:
         """Only the last step of a pattern has wildcards. A call can do without the files of libraries."""
         found = [path for path in paths if path in self.values]

@@ -32,7 +32,7 @@ from . import _sign_in
 from ._catch_up import CatchUp
 from ._child import SIGKILL, Child, MemoryKills
 from ._errors import ApiError, HeadroomError, Unreachable, is_disk_full
-from ._file_changes import Access, Accesses, Action, Manifest, Reads
+from ._file_changes import Access, Accesses, Action, Change, Manifest, Reads
 from ._frames import Kind
 from ._http import Json, Transport
 from ._processes import Process, adopt_orphans, reap_orphans
@@ -133,6 +133,8 @@ class Relay:
         self._child: Child | None = None
         self._sandbox: Sandbox
         self._catch_up: CatchUp
+        # The files that the runner can write through its memory.
+        self._mapped_files: set[str] = set()
         # The calls whose changes the sandbox has.
         self._writing_calls: set[int] = set()
         # The sandbox has changes that never reach the caller, on which no call may build.
@@ -269,6 +271,10 @@ class Relay:
             # A node before 0.14 copies the logs to the sandbox, until they are removed there.
             for name in self._settings["unsent_logs"]:
                 Path(name).unlink(missing_ok=True)
+            for name in self._settings["folders"]:
+                # An upload may have this name.
+                with suppress(FileExistsError):
+                    os.makedirs(name)
             separate_home(self._own_folder / "home")
             self._sandbox = Sandbox(self._settings["folder"])
             self._catch_up = CatchUp(self._sandbox, self._download)
@@ -361,7 +367,14 @@ class Relay:
         has_children = False
         while not self._is_cancelled and used_s < float(limit_s):
             polled = time.monotonic()
-            kind, answer = child.receive(FLUSH_S) or (None, b"")
+            try:
+                kind, answer = child.receive(FLUSH_S) or (None, b"")
+            except EOFError:
+                if not self._catch_up.placeholders.first_read():
+                    raise
+            if used := self._catch_up.placeholders.first_read():
+                self._abandon_call()
+                return refused(call["id"], self._catch_up.refusal_for(used))
             used_s += min(time.monotonic() - polled, MAX_POLL_S)
             if kind is None:
                 continue
@@ -390,16 +403,15 @@ class Relay:
         ending = "raised" if has_raised else "returned"
         outcome = {"id": call_id, "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}
         try:
-            listed_folders = self._catch_up.take_listed_folders()
-            changes = [with_access(change, accesses) for change in self._sandbox.take_changes()]
+            changes = [with_access(change, accesses) for change in self._take_changes(accesses)]
             if path := next((it.path for it in changes if it.path in unfinished), None):
                 raise HeadroomError(
                     f"the call has returned while `{unfinished[path]}` was still writing {path}; "
                     "wait for that process in the call, or stop it there"
                 )
-            if self._catch_up.needs_withheld_files(changes, accesses, listed_folders, has_raised=has_raised):
+            if used := self._catch_up.placeholders.used_by(changes):
                 self._needs_new_sandbox = bool(changes)
-                return refused(call_id, Manifest([], lacks_files=True))
+                return refused(call_id, self._catch_up.refusal_for(used))
             if changes:
                 self._writing_calls.add(call_id)
                 # The queue drops the outcome of a call that it retries.
@@ -417,6 +429,15 @@ class Relay:
             problem = str(error)
         self._needs_new_sandbox = True
         return refused(call_id, Manifest([], problem))
+
+    def _take_changes(self, accesses: Accesses) -> list[Change]:
+        mapped_before = self._mapped_files
+        # The search takes longer than an empty call.
+        if self._child and (
+            mapped_before or Access.MODIFIED in accesses.by_path.values() or self._sandbox.has_events()
+        ):
+            self._mapped_files = self._child.mapped_files()
+        return self._sandbox.take_changes(mapped_before | self._mapped_files)
 
     def _kill_leftovers(self, leftovers: list[Process]) -> dict[str, str]:
         """Returns the files that they were writing, with their commands."""

@@ -66,7 +66,11 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
         for descriptor, name in ((1, "stdout"), (2, "stderr")):
             if getattr(getattr(sys, name), "closed", False):
                 setattr(sys, name, open(descriptor, "w", buffering=1, errors="backslashreplace", closefd=False))
-        with suppress(OSError):
+        # An earlier call may have removed it. No call may start in another one.
+        try:
+            os.chdir(folder)
+        except FileNotFoundError:
+            os.makedirs(folder)
             os.chdir(folder)
         result = io.BytesIO()
         kind = _call(data, result)
@@ -101,10 +105,9 @@ def _audit(left_out: LeftOutFiles, accesses: FileAccesses) -> None:
             return
         if event not in _left_out.EVENTS:
             accesses.on_event(event, arguments)
-            return
-        if event in _left_out.LISTING_EVENTS:
-            accesses.note_listed_folder(arguments[0])
-        if listing := left_out.check(event, arguments, sys._getframe().f_back):
+            if event == "os.mkdir" or event == "open" and arguments[2] & os.O_CREAT:
+                left_out.make_parent(arguments[0])
+        elif listing := left_out.check(event, arguments, sys._getframe().f_back):
             accesses.note_listing(listing)
 
     sys.addaudithook(on_event)

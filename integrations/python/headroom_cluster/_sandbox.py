@@ -10,7 +10,7 @@ import sys
 import tempfile
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -28,6 +28,7 @@ from ._file_changes import (
     Reads,
     Stamp,
     copy_content,
+    parent_time,
     stamp_of,
 )
 from ._inotify import FolderWatch
@@ -78,6 +79,7 @@ class Sandbox:
         self.sequence = 0
         self._sequence_by_path: dict[str, int] = {}
         self._tree: _Folder = {}
+        self._folder_modes: dict[str, int] = {}
         self._newest_change_ns = 0
         self._version = SENT_VERSION
         # A write soon after another one may leave the stamp as it is.
@@ -86,19 +88,32 @@ class Sandbox:
             pass
         self._await_file_clock()
 
-    def take_changes(self) -> list[Change]:
-        """Those since the last time. Their paths are relative to the sandbox."""
+    def take_changes(self, mapped_files: Collection[str] = ()) -> list[Change]:
+        """Those since the last time. Their paths are relative to the sandbox.
+
+        A write to a mapped file causes no event. It changes the file's time if its page was on the disk before.
+        """
+        for path in mapped_files:
+            with suppress(FileNotFoundError), open(path, "rb") as file:
+                os.fsync(file.fileno())
         paths = self._watch.take_changed()
+        if paths is not None and mapped_files:
+            paths = dict.fromkeys(mapped_files, False) | paths
         if paths is not None and not paths:
             return []
         self._version = uuid.uuid4().hex
         self._written = {path for path, is_written in (paths or {}).items() if is_written}
         if paths:
             # A folder comes before what it holds.
-            return [change for path in sorted(paths) for change in self._compare_path(path)]
-        changes = list(self._compare_folder("", self._tree))
-        self._await_file_clock()
+            changes = [change for path in sorted(paths) for change in self._compare_path(path)]
+        else:
+            changes = list(self._compare_folder("", self._tree))
+        if not paths or mapped_files:
+            self._await_file_clock()
         return changes
+
+    def has_events(self) -> bool:
+        return self._watch.has_events()
 
     def version_of(self, path: str) -> str | None:
         file = self._find(path)
@@ -179,7 +194,9 @@ class Sandbox:
 
     def _for_caller(self, change: Change) -> Change:
         target = self._relative_target(change) if change.action == Action.LINK else ""
-        return replace(change, path=self._from_start(change.path), link_target=target)
+        is_in_place = change.action == Action.WRITE and change.old_version is not None
+        parent_ns = None if is_in_place else parent_time(change.path, Path(change.path))
+        return replace(change, path=self._from_start(change.path), link_target=target, parent_modified_ns=parent_ns)
 
     def _from_start(self, path: str) -> str:
         return posixpath.relpath(f"/{path}", f"/{self._start_folder}")
@@ -195,7 +212,7 @@ class Sandbox:
         return os.path.relpath(target, folder) if os.path.isabs(link.link_target) else link.link_target
 
     def _await_file_clock(self) -> None:
-        """Without inotify, only the stamps show what the next call writes."""
+        """Without an event, only the stamps show what the next call writes."""
         deadline = time.monotonic() + FILE_CLOCK_STEP_S
         while _file_clock_ns() <= self._newest_change_ns and time.monotonic() < deadline:
             time.sleep(FILE_CLOCK_STEP_S / 20)
@@ -228,10 +245,15 @@ class Sandbox:
             yield from _removals(path, folder.pop(name))
             old = None
         if status and kind == stat.S_IFDIR:
+            mode = status.st_mode & 0o777
+            made = Change(path, Action.MAKE_FOLDER, new_mode=mode, modified_ns=status.st_mtime_ns)
             if not isinstance(old, dict):
                 old = {}
                 folder[name] = old
-                yield Change(path, Action.MAKE_FOLDER, new_mode=status.st_mode & 0o777)
+                yield made
+            elif mode != self._folder_modes[path]:
+                yield replace(made, old_version=SENT_VERSION)
+            self._folder_modes[path] = mode
             yield from self._compare_folder(path, old)
         elif status and kind in (stat.S_IFREG, stat.S_IFLNK) and not isinstance(old, dict):
             if old is None or path in self._written or (old.stamp, old.mode) != (stamp_of(status), status.st_mode):
@@ -250,6 +272,8 @@ class Sandbox:
             size_bytes=0 if is_link else status.st_size,
             new_mode=None if old and old.mode == status.st_mode else status.st_mode & 0o777,
             link_target=os.readlink(path) if is_link else "",
+            is_other_file=old is not None and old.stamp[0] != status.st_ino,
+            modified_ns=status.st_mtime_ns,
         )
 
 

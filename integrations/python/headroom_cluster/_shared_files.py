@@ -24,6 +24,8 @@ from ._file_changes import (
     Index,
     Reads,
     Stamp,
+    is_behind_link,
+    parent_time,
     stamp_of,
 )
 from ._file_versions import Versions, folder_lock, is_edit, note_edit
@@ -87,6 +89,14 @@ class SharedFiles:
         self._watched_folders: set[str] = set()
         # The last change of a file that was sent, whose old content a program would read without an error.
         self._last_of_sent: str | None = None
+
+    def inherit(self, earlier: "SharedFiles") -> None:
+        """Takes over the files of an earlier executor that were not sent."""
+        if earlier._versions.root != self._versions.root:
+            return
+        for path, file in earlier._files.values.items():
+            if file.source and not self._versions.was_sent(file.source) and _status(file.source):
+                self.note_change(path, file.source, worker="")
 
     def note_received(self, worker: str, sequence: int) -> None:
         last, count = self._received.get(worker, (0, 0))
@@ -184,7 +194,7 @@ class SharedFiles:
             paths |= older.paths
             workers |= older.workers
         with tempfile.TemporaryFile() as contents:
-            changes = [self._pack(path, contents) for path in sorted(paths)]
+            changes = [self._with_parent_time(self._pack(path, contents)) for path in sorted(paths)]
             received = {worker: self._received[worker] for worker in workers}
             index = Index(changes, received, self._max_bytes == MAX_SHARED_BYTES)
             objects = (self._spool.add(memoryview(index.encode())), self._spool_file(contents))
@@ -207,6 +217,10 @@ class SharedFiles:
             self._shared_bytes += file.shared_bytes
         return sum(ENTRY_BYTES + file.shared_bytes for file in files)
 
+    def _with_parent_time(self, change: Change) -> Change:
+        source = self._files.values[change.path].source
+        return replace(change, parent_modified_ns=parent_time(change.path, source) if source else None)
+
     def _pack(self, path: str, contents: IO[bytes]) -> Change:
         file = self._files.values[path]
         status = _status(file.source)
@@ -215,7 +229,7 @@ class SharedFiles:
         if file.source is None or status is None:
             return absent
         if stat.S_ISDIR(status.st_mode):
-            return Change(path, Action.MAKE_FOLDER)
+            return Change(path, Action.MAKE_FOLDER, modified_ns=status.st_mtime_ns)
         version = self._versions.of(file.source, status)
         # The caller may have put a secret there.
         if is_edit(version) and "/." in f"/{path}" and not self._versions.was_sent(file.source):
@@ -225,8 +239,13 @@ class SharedFiles:
             target = os.readlink(file.source)
             leads_out = posixpath.normpath(posixpath.join(path, "..", target)).partition("/")[0] in ("", "..")
             return absent if leads_out else Change(path, Action.LINK, new_version=version, link_target=target)
-        withheld = Change(path, Action.WITHHOLD, new_version=version)
-        if file.is_withheld or not _is_file(status):
+        if not _is_file(status):
+            return absent
+        change = Change(
+            path, Action.WRITE, new_version=version, new_mode=status.st_mode, modified_ns=status.st_mtime_ns
+        )
+        withheld = replace(change, action=Action.WITHHOLD, withheld_bytes=status.st_size)
+        if file.is_withheld:
             return withheld
         try:
             source = file.source.open("rb")
@@ -237,7 +256,7 @@ class SharedFiles:
             # It may grow meanwhile, and then has another stamp.
             while data := source.read(min(COPY_BYTES, start + status.st_size - contents.tell())):
                 contents.write(data)
-        return replace(withheld, action=Action.WRITE, size_bytes=contents.tell() - start, new_mode=status.st_mode)
+        return replace(change, size_bytes=contents.tell() - start)
 
     def _spool_file(self, file: IO[bytes]) -> SpooledObject:
         if not file.seek(0, os.SEEK_END):
@@ -247,8 +266,9 @@ class SharedFiles:
 
 
 def _status(source: Path | None) -> os.stat_result | None:
+    """A folder above it may have become a link, to files that no call has written."""
     with suppress(OSError):
-        return source.lstat() if source else None
+        return source.lstat() if source and not is_behind_link(source) else None
     return None
 
 

@@ -16,11 +16,13 @@ import cloudpickle
 from ._client import Client, Pool
 from ._destination import Destination
 from ._errors import ApiError, HeadroomError
+from ._file_versions import folder_lock
 from ._inputs import Inputs
 from ._job import Job
 from ._options import Options
-from ._project import find_project, requirements_in, unsent_paths
+from ._project import empty_folders, find_project, requirements_in, unsent_paths
 from ._runner import LEFT_OUT_FILE
+from ._shared_files import SharedFiles
 from ._worker import RELAY_PACKAGES, STANDARD_LIBRARY
 
 BUNDLE = ".headroom-worker.zip"
@@ -53,6 +55,8 @@ class Workers:
         if options.cpus is None and self._is_lent:
             self._options = dataclasses.replace(options, cpus=LENT_CPUS)
         self._folder = "."
+        # Those of the executor that this one replaces.
+        self.earlier_files: SharedFiles | None = None
 
     @cached_property
     def count(self) -> int:
@@ -86,11 +90,27 @@ class Workers:
     def destination(self) -> Destination:
         """Where the files of the calls go."""
         root = self.inputs.directory or Path.cwd().resolve()
-        return Destination(root, root / self._folder, self.inputs.stamps)
+        destination = Destination(root, root / self._folder, self.inputs.stamps)
+        if self.earlier_files:
+            with folder_lock:
+                destination.shared.inherit(self.earlier_files)
+            self.earlier_files = None
+        return destination
+
+    @cached_property
+    def _left_out(self) -> list[Path]:
+        """A worker has the folder in which calls start, even if nothing in it was sent."""
+        paths = list(self.inputs.left_out)
+        start = Path(self._folder)
+        for folder in [*reversed(start.parents), start]:
+            if self.inputs.directory and folder in paths:
+                paths.remove(folder)
+                paths += [folder / name for name in os.listdir(self.inputs.directory / folder)]
+        return paths
 
     @cached_property
     def _unsent_paths(self) -> list[str]:
-        return unsent_paths(self.inputs.directory, self.inputs.left_out)
+        return unsent_paths(self.inputs.directory, self._left_out)
 
     def start(self) -> Job:
         if not self._client._cluster_has("has_pools"):
@@ -114,6 +134,7 @@ class Workers:
             "folder": self._folder,
             "is_lent": self._is_lent,
             "unsent_logs": [name for name in ("stdout", "stderr") if Path(name) not in self.inputs.stamps],
+            "folders": [self._folder, *empty_folders(self.inputs.directory, self._left_out)],
             "is_sole_worker": self.count == 1,
             "requirements": self.inputs.requirements,
             "addresses": self._client._transport.addresses,

@@ -51,7 +51,10 @@ class _DefaultExecutor:
                 # A file has vanished meanwhile, or the new executor reports it.
                 state = object()
             if self._executor is None or state != self._state:
+                earlier = self._executor
                 self._executor = Executor()
+                if earlier and earlier.job:
+                    self._executor._workers.earlier_files = earlier._workers.destination.shared
                 self._state = state
             return self._executor
 

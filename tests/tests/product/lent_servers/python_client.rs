@@ -199,6 +199,32 @@ with headroom_cluster.Executor(1) as executor:
 
 #[test]
 #[ignore = "cargo xtask test python"]
+fn a_fetch_waits_for_a_task_whose_node_is_removed_with_its_result() {
+    let mut cluster = start_without_nodes();
+    cluster.allocator_settings = "store_user_mib = 1".into();
+    cluster.start_allocator();
+    cluster.join(0, "");
+    // The store has space for only one of the results of node1.
+    let program = "import headroom_cluster
+command = 'hostname > name; [ $(hostname) = node2 ] || head -c 700K /dev/urandom >> name'
+job = headroom_cluster.Client().submit(command, array=2, outputs=['name'])
+job.wait()
+print('fetches')
+print(*sorted(path.read_bytes()[:5].decode() for path in job.fetch('results')))
+";
+    let ann = cluster.laptop.shell("ann");
+    ann.write_file("fetch.py", program);
+    let mut fetch = ann.spawn("exec python -u fetch.py");
+    fetch.wait_for_output("fetches", LONG);
+    cluster.operator().until("find /srv/state -type f -size +600k | grep result");
+    cluster.operator().out("headroom gone node1 --force");
+    cluster.join(1, "");
+    let done = fetch.done_within(LONG);
+    assert!(done.out.contains("node1 node2"), "{done:?}");
+}
+
+#[test]
+#[ignore = "cargo xtask test python"]
 fn logs_raise_if_a_part_of_the_output_cannot_be_read() {
     let mut cluster = start_without_nodes();
     cluster.join(0, "log_file_mib = 1\nlog_files = 2");
