@@ -257,6 +257,11 @@ class CallFiles(unittest.TestCase):
                     self.assertEqual(executor.submit(os.path.getsize, "out/large").result(), 5000)
                     value = executor.submit(call).result()
                 self.assertEqual(value if name in readers else files()["moved/large"].count("x"), 5000)
+        with mock.patch("headroom_cluster._shared_files.MAX_UNASKED_BYTES", 1000), Executor(2) as executor:
+            executor.submit(write, "model.pt", "x" * 5000).result()
+            restart_worker(executor)
+            executor.submit(os.chmod, "model.pt", 0o600).result()
+        self.assertEqual(files()["model.pt"], "x" * 5000)
         limits = mock.patch.multiple("headroom_cluster._shared_files", MAX_UNASKED_BYTES=1000, MAX_SHARED_BYTES=1000)
         with limits, Executor(1) as executor:
             executor.submit(write, "larger", "x" * 5000).result()

@@ -5,6 +5,7 @@ Listings, sizes and times are right with them. The kernel reports whatever opens
 
 import os
 import posixpath
+import sys
 from pathlib import Path
 
 from ._file_changes import Access, Action, Change
@@ -57,10 +58,18 @@ class Placeholders:
         replaced = {it.path for it in changes if it.access == Access.REPLACED}
         written = [it.path for it in changes if it.action == Action.WRITE]
         used = [path for path in (*self._opened, *written) if path in self._inodes and path not in replaced]
-        # The call has moved or linked these.
         by_inode = {inode: path for path, inode in self._inodes.items()}
-        used += [old for path in written if (old := by_inode.get(os.lstat(path).st_ino, path)) != path]
+        for path in written:
+            status = os.lstat(path)
+            old_path = by_inode.get(status.st_ino)
+            # The call has moved or linked it, or has changed no more than its time or mode.
+            if old_path and (old_path != path or _is_sparse(status)):
+                used.append(old_path)
         if not used:
             for change in changes:
                 self.forget(change.path)
         return next(iter(used), None)
+
+
+def _is_sparse(status: os.stat_result) -> bool:
+    return sys.platform != "win32" and status.st_blocks * 512 < status.st_size

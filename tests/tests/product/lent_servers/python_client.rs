@@ -216,7 +216,9 @@ print(*sorted(path.read_bytes()[:5].decode() for path in job.fetch('results')))
     ann.write_file("fetch.py", program);
     let mut fetch = ann.spawn("exec python -u fetch.py");
     fetch.wait_for_output("fetches", LONG);
-    cluster.operator().until("find /srv/state -type f -size +600k | grep result");
+    cluster
+        .operator()
+        .until("{ headroom inspect 1-0; headroom inspect 1-1; } | grep 'in the store'");
     cluster.operator().out("headroom gone node1 --force");
     cluster.join(1, "");
     let done = fetch.done_within(LONG);
