@@ -60,9 +60,19 @@ pub(crate) async fn connect_to_leader(
 
 /// Repeats calls that are safe to repeat. Clones share one window, so many calls together wait no longer than one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Retries(Arc<Mutex<RetryWindow>>);
+pub(crate) struct Retries {
+    window: Arc<Mutex<RetryWindow>>,
+    /// Until then, the time for which no allocator leads does not count.
+    awaits_leader_until: Option<Instant>,
+}
 
 impl Retries {
+    /// For a command that has waited for its job through any outage, and now needs its results.
+    pub(crate) fn after_job() -> Self {
+        let awaits_leader_until = Instant::now().checked_add(RetryWindow::OF_JOB.length);
+        Self { awaits_leader_until, ..Self::default() }
+    }
+
     /// Repeats `call` while the allocator or the node that it needs is away.
     pub(crate) async fn call<T, F: Future<Output = Result<T, Failure>>>(
         &self,
@@ -88,7 +98,7 @@ impl Retries {
         mut result: Result<T, Failure>,
         call: impl Fn() -> F,
     ) -> Result<T, Failure> {
-        while result.as_ref().is_err_and(Failure::is_temporary) && self.window().is_open(false) {
+        while result.as_ref().is_err_and(|failure| self.should_repeat(failure, Instant::now())) {
             tokio::time::sleep(RETRY).await;
             result = call().await;
             if result.is_ok() {
@@ -98,8 +108,19 @@ impl Retries {
         result
     }
 
+    fn should_repeat(&self, failure: &Failure, now: Instant) -> bool {
+        let mut window = self.window();
+        if matches!(failure, Failure::Client(ClientError::Unreachable { .. }))
+            && self.awaits_leader_until.is_some_and(|until| now < until)
+            && let Some(since) = &mut window.away_since
+        {
+            *since = now;
+        }
+        failure.is_temporary() && window.is_open(false)
+    }
+
     fn window(&self) -> MutexGuard<'_, RetryWindow> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.window.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

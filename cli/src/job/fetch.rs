@@ -128,17 +128,21 @@ pub(super) async fn fetch(
     if args.inputs {
         return inputs::fetch(&args.job, args.folder.as_deref(), client, output).await;
     }
-    copy_all(args, client).await?.report(output)
+    copy_all(args, client, &Retries::default()).await?.report(output)
 }
 
-async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure> {
+async fn copy_all(
+    args: &FetchArgs,
+    client: &Client,
+    retries: &Retries,
+) -> Result<Fetched, Failure> {
     let mut copied = BTreeSet::new();
-    let mut fetched = copy_once(args, client, &mut copied).await?;
+    let mut fetched = copy_once(args, client, retries, &mut copied).await?;
     for _ in 0..MAX_REPEATS {
         if !lost_results::await_repeats(client, &fetched.job, &fetched.possibly_lost).await? {
             break;
         }
-        fetched = copy_once(args, client, &mut copied).await?;
+        fetched = copy_once(args, client, retries, &mut copied).await?;
     }
     Ok(fetched)
 }
@@ -147,9 +151,9 @@ async fn copy_all(args: &FetchArgs, client: &Client) -> Result<Fetched, Failure>
 async fn copy_once(
     args: &FetchArgs,
     client: &Client,
+    retries: &Retries,
     copied: &mut BTreeSet<String>,
 ) -> Result<Fetched, Failure> {
-    let retries = Retries::default();
     let target = retries.call(|| job_client::get(client, job_client::named(&args.job))).await?;
     let mut tasks = retries.call(|| TaskPages::new(target.selector(), &[]).all(client)).await?;
     if tasks.is_empty() {
@@ -191,7 +195,7 @@ async fn copy_once(
         kind: target.job.kind(),
         choice,
         has_reported_wait: Arc::default(),
-        retries,
+        retries: retries.clone(),
         declared: target.job.outputs.clone(),
         outputs: outputs.clone(),
         columns: target.job.columns.clone(),

@@ -508,9 +508,11 @@ impl Queue {
     }
 
     fn set_shared_objects(&mut self, id: WorkerId, objects: Vec<String>) {
-        let Some(worker) = self.workers.get_mut(&id) else { return };
-        let earlier = std::mem::replace(&mut worker.shared_objects, objects.clone());
         self.name_objects(&objects);
+        let earlier = match self.workers.get_mut(&id) {
+            Some(worker) => std::mem::replace(&mut worker.shared_objects, objects),
+            None => objects,
+        };
         self.forget_objects(earlier);
     }
 

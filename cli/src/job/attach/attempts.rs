@@ -145,10 +145,13 @@ impl Attempts {
     fn observe(&mut self, task: &TaskRecord, attempt: &TaskAttempt) -> bool {
         let rank = self.rank(task);
         let all = self.seen.entry(task.task_id.clone()).or_default();
+        let followed = all.iter().filter(|seen| seen.follower.is_some()).map(|seen| &seen.attempt);
+        let is_superseded = is_superseded(attempt, &task.attempts, followed);
         let at = all.iter().position(|seen| is_same(&seen.attempt, attempt)).unwrap_or_else(|| {
             let staging = TaskAttempt { state: TaskState::Staging.into(), ..attempt.clone() };
-            all.push(Seen { attempt: staging, rank, follower: None });
-            all.len() - 1
+            let at = if is_superseded { 0 } else { all.len() };
+            all.insert(at, Seen { attempt: staging, rank, follower: None });
+            at
         });
         let seen = &mut all[at];
         let before = std::mem::replace(&mut seen.attempt, attempt.clone()).state();
@@ -162,7 +165,7 @@ impl Attempts {
         }
         self.events.state(attempt);
         self.has_run |= has_run(attempt);
-        if self.follows_output && seen.follower.is_none() && has_run(attempt) {
+        if self.follows_output && seen.follower.is_none() && has_run(attempt) && !is_superseded {
             let json = self.events.is_json().then(|| attempt.task_id.clone());
             let sink = |stream| match (OutputSink::new(stream, json.clone(), false), rank) {
                 (sink, Some(rank)) => sink.with_prefix(format!("[{rank}] ")),
@@ -170,7 +173,7 @@ impl Attempts {
             };
             seen.follower = Some(self.followers.add(&self.client, attempt, sink));
         }
-        if attempt.verdict() == Verdict::Failed && self.max_restarts.is_none() {
+        if attempt.verdict() == Verdict::Failed && self.max_restarts.is_none() && !is_superseded {
             self.followers.note_failure();
         }
         if let Some(follower) = &seen.follower {
@@ -258,6 +261,16 @@ fn is_same(one: &TaskAttempt, other: &TaskAttempt) -> bool {
         && (!one.start_id.is_empty() || one.finished_ms == other.finished_ms)
 }
 
+/// Whether the output of a later attempt is followed already. A lost node can report an earlier one when it returns.
+fn is_superseded<'a>(
+    attempt: &TaskAttempt,
+    listed: &[TaskAttempt],
+    mut followed: impl Iterator<Item = &'a TaskAttempt>,
+) -> bool {
+    let later = listed.iter().skip_while(|it| !is_same(it, attempt)).skip(1);
+    followed.any(|one| later.clone().any(|other| is_same(one, other)))
+}
+
 /// Whether its command has started, so that it can have output.
 fn has_run(attempt: &TaskAttempt) -> bool {
     match attempt.state() {
@@ -283,4 +296,18 @@ fn of_rank(
         ),
         None => (rank, ending),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_that_is_reported_after_its_successor_does_not_replace_that_one_s_output() {
+        let listed =
+            ["1", "2", "3"].map(|id| TaskAttempt { start_id: id.into(), ..TaskAttempt::default() });
+        let superseded =
+            listed.each_ref().map(|it| is_superseded(it, &listed, listed[1..2].iter()));
+        assert_eq!(superseded, [true, false, false]);
+    }
 }

@@ -20,15 +20,15 @@ pub(crate) async fn after_run(
     began: SystemTime,
     client: &Client,
 ) -> bool {
+    let retries = Retries::after_job();
     if job.kind() == JobKind::Gang && !job.outputs.is_empty() {
         let args = FetchArgs { job: format!("#{}", job.number), ..FetchArgs::default() };
-        let fetched = copy_all(&args, client)
+        let fetched = copy_all(&args, client, &retries)
             .await
             .inspect_err(|why| output::note(format_args!("headroom: {why}")));
         return fetched.is_ok_and(|fetched| fetched.explain() == fetched.missing.len());
     }
     let run = Run { client, job, exit_code, began };
-    let retries = Retries::default();
     let mut is_whole = true;
     for output in &job.outputs {
         let copied = retries.call(|| run.copy(output)).await;

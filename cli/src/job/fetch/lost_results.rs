@@ -34,7 +34,7 @@ pub(super) async fn await_repeats(
     job: &JobRecord,
     tasks: &[TaskRecord],
 ) -> Result<bool, Failure> {
-    let retries = Retries::default();
+    let retries = Retries::after_job();
     let decided_at = Instant::now() + DECISION_TIME;
     let mut has_repeated = false;
     for task in tasks {
