@@ -163,8 +163,9 @@ async fn attach(
         ending.hint = hints.map(Into::into);
     }
     if !detach && attachment.has_run() {
+        let left_out = Vec::from_iter(plan.uploads.iter().flat_map(|it| it.left_out().to_vec()));
         let is_whole = tokio::select! {
-            is_whole = fetch::after_run(job, ending.code, began, client) => is_whole,
+            is_whole = fetch::after_run(job, ending.code, began, &left_out, client) => is_whole,
             Ok(()) = tokio::signal::ctrl_c() => false,
         };
         if !is_whole {

@@ -100,21 +100,25 @@ impl Folder {
             .filter_map(|path| path.parent())
     }
 
+    /// What is not sent, without what is below a folder that is not.
+    pub(super) fn left_out(&self) -> Vec<PathBuf> {
+        let mut left_out = Vec::new();
+        for (path, _) in self.entries.iter().filter(|(_, metadata)| metadata.is_dir()) {
+            let children = fs::read_dir(self.root.join(path)).into_iter().flatten().flatten();
+            let children = children.map(|child| path.join(child.file_name()));
+            left_out.extend(children.filter(|it| !self.entries.contains_key(it)));
+        }
+        left_out
+    }
+
     /// Drops the links in whose place other uploads go, and says what the task will lack in spite of those.
     pub(super) fn combine_with(&mut self, is_uploaded: impl Fn(&Path) -> bool) -> Vec<String> {
         self.entries
             .retain(|path, metadata| !metadata.is_symlink() || !is_uploaded(&self.name.join(path)));
-        let mut left_out = Vec::new();
+        let mut left_out = self.left_out();
         let mut links = Vec::new();
         for (path, metadata) in &self.entries {
-            if metadata.is_dir() {
-                let children = fs::read_dir(self.root.join(path)).into_iter().flatten().flatten();
-                left_out.extend(
-                    children
-                        .map(|child| path.join(child.file_name()))
-                        .filter(|it| !self.entries.contains_key(it)),
-                );
-            } else if metadata.is_symlink()
+            if metadata.is_symlink()
                 && let Ok(target) = fs::read_link(self.root.join(path))
                 && leads_out(path, &target)
                 && !target.strip_prefix(&self.root).is_ok_and(|it| self.entries.contains_key(it))

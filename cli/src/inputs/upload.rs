@@ -36,12 +36,19 @@ struct PackedFolder {
     root: PathBuf,
     /// Relative to `root`.
     virtual_envs: Vec<PathBuf>,
+    /// By the paths that they would have in the sandbox.
+    left_out: Vec<PathBuf>,
 }
 
 impl Upload {
     /// All that `input` has, as the file `name`.
     pub(crate) fn of_input(name: &str, mut input: impl io::Read) -> io::Result<Upload> {
         Upload::written(name, |file| io::copy(&mut input, file).map(drop))
+    }
+
+    /// The paths of its folder that the task lacks.
+    pub(crate) fn left_out(&self) -> &[PathBuf] {
+        self.folder.as_ref().map_or(&[], |folder| &folder.left_out)
     }
 
     pub(super) fn of_folder(folder: &Folder) -> io::Result<Upload> {
@@ -53,7 +60,11 @@ impl Upload {
         })?;
         let virtual_envs = folder.virtual_envs().map(Path::to_owned).collect();
         Ok(Upload {
-            folder: Some(PackedFolder { root: folder.root.clone(), virtual_envs }),
+            folder: Some(PackedFolder {
+                left_out: folder.left_out().iter().map(|path| folder.name.join(path)).collect(),
+                root: folder.root.clone(),
+                virtual_envs,
+            }),
             ..packed
         })
     }

@@ -99,7 +99,7 @@ struct Transfer {
     /// The user has named files of one task, such as its core dump, so they need not be results.
     takes_any_exit: bool,
     deletes: bool,
-    overwriting: Overwriting,
+    overwriting: Overwriting<'static>,
     has_reported_wait: Arc<AtomicBool>,
     retries: Retries,
 }

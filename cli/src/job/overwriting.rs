@@ -11,13 +11,14 @@ use ignore::WalkBuilder;
 use crate::output;
 
 #[derive(Clone, Copy)]
-pub(super) enum Overwriting {
+pub(super) enum Overwriting<'a> {
     /// It moves to a hidden folder if it is newer than the result, because somebody has edited it.
     ReplacesOlder,
     /// It moves to a hidden folder, because it may be the only copy of another result.
     KeepsEarlier,
-    /// It stays if it has changed since this time, while the task has only returned the copy that it was sent.
-    KeepsEditsSince(SystemTime),
+    /// It stays if it has changed since the run `began`, while the task has only returned the copy that it was sent.
+    /// It moves to a hidden folder if both have changed it, or if it was `left_out`: the task may have meant to add to it.
+    KeepsUnseen { began: SystemTime, left_out: &'a [PathBuf] },
 }
 
 struct Collision {
@@ -25,7 +26,7 @@ struct Collision {
     local: PathBuf,
 }
 
-impl Overwriting {
+impl Overwriting<'_> {
     /// Call it before `arrived` is merged into `to`, which is below `root`.
     pub(super) fn prepare(self, arrived: &Path, to: &Path, root: &Path) -> io::Result<()> {
         match self {
@@ -35,8 +36,15 @@ impl Overwriting {
                 keep_earlier(&newer, root)
             }
             Self::KeepsEarlier => keep_earlier(&collisions(arrived, to)?, root),
-            Self::KeepsEditsSince(began) => {
-                collisions(arrived, to)?.iter().try_for_each(|it| it.keep_edit(began))
+            Self::KeepsUnseen { began, left_out } => {
+                let mut unseen = collisions(arrived, to)?;
+                unseen.iter().try_for_each(|it| it.keep_edit(began))?;
+                unseen.retain(|it| {
+                    left_out.iter().any(|path| it.local.starts_with(root.join(path)))
+                        || fs::symlink_metadata(&it.local)
+                            .is_ok_and(|local| changed_at(&local) > began)
+                });
+                keep_earlier(&unseen, root)
             }
         }
     }
@@ -45,6 +53,10 @@ impl Overwriting {
 /// Makes a hidden folder for results that are in the way.
 pub(super) fn earlier_folder(root: &Path) -> io::Result<PathBuf> {
     Ok(tempfile::Builder::new().prefix(".headroom-earlier-").tempdir_in(root)?.keep())
+}
+
+fn changed_at(file: &fs::Metadata) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec() as u32)
 }
 
 fn is_file(path: &Path) -> bool {
@@ -100,12 +112,10 @@ impl Collision {
     fn keep_edit(&self, began: SystemTime) -> io::Result<()> {
         let local = fs::symlink_metadata(&self.local)?;
         let arrived = fs::symlink_metadata(&self.arrived)?;
-        let changed_at = SystemTime::UNIX_EPOCH
-            + Duration::new(local.ctime().unsigned_abs(), local.ctime_nsec() as u32);
         let is_stale = arrived.is_file()
             && arrived.modified()? <= began
             && arrived.modified()? < local.modified()?;
-        if changed_at <= began || !is_stale {
+        if changed_at(&local) <= began || !is_stale {
             return Ok(());
         }
         self.arrived.parent().map(make_writable).transpose()?;

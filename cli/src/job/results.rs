@@ -193,7 +193,7 @@ pub(super) async fn copy(
     result: &ResultPath,
     root: &Path,
     is_partial: bool,
-    overwriting: Overwriting,
+    overwriting: Overwriting<'_>,
 ) -> Result<Copied, Failure> {
     let unwritable = |source| Failure::Io { action: "cannot write it", source };
     let target = |path: &Path, is_partial| {

@@ -1,6 +1,6 @@
 //! Copies the results of a foreground command to this directory.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use headroom_proto::v1::{JobKind, JobRecord, JobState, ResultRequest};
@@ -18,6 +18,7 @@ pub(crate) async fn after_run(
     job: &JobRecord,
     exit_code: u8,
     began: SystemTime,
+    left_out: &[PathBuf],
     client: &Client,
 ) -> bool {
     let retries = Retries::after_job();
@@ -28,7 +29,7 @@ pub(crate) async fn after_run(
             .inspect_err(|why| output::note(format_args!("headroom: {why}")));
         return fetched.is_ok_and(|fetched| fetched.explain() == fetched.missing.len());
     }
-    let run = Run { client, job, exit_code, began };
+    let run = Run { client, job, exit_code, began, left_out };
     let mut is_whole = true;
     for output in &job.outputs {
         let copied = retries.call(|| run.copy(output)).await;
@@ -54,6 +55,7 @@ struct Run<'a> {
     job: &'a JobRecord,
     exit_code: u8,
     began: SystemTime,
+    left_out: &'a [PathBuf],
 }
 
 impl Run<'_> {
@@ -99,7 +101,7 @@ impl Run<'_> {
 
     async fn copy_from(&self, source: Source<'_>, result: &ResultPath) -> Result<Copied, Failure> {
         let is_partial = self.exit_code != exit::OK && self.job.state() != JobState::Succeeded;
-        let overwriting = Overwriting::KeepsEditsSince(self.began);
+        let overwriting = Overwriting::KeepsUnseen { began: self.began, left_out: self.left_out };
         results::copy(self.client, source, result, Path::new(""), is_partial, overwriting).await
     }
 }

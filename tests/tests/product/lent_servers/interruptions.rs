@@ -370,3 +370,13 @@ fn a_glob_of_outputs_matches_no_unchanged_link_among_the_inputs() {
     ann.fails("headroom wait idle", "*.txt");
     assert_eq!(ann.out("headroom job history idle --csv | grep -c failed"), "40");
 }
+
+#[test]
+fn a_foreground_run_keeps_a_replaced_file_that_its_task_has_not_seen() {
+    needs!(Git);
+    let Some(cluster) = with_one_node("true", "") else { return };
+    let ann = cluster.laptop.shell("ann");
+    ann.out("mkdir project; cd project; echo '*.log' > .gitignore; echo old | tee out.log sent");
+    ann.out("cd project; headroom run --dir . -o out.log -o sent sh -c 'echo new | tee -a out.log sent'");
+    assert_eq!(ann.out("cd project; cat .headroom-earlier-*/* out.log sent"), "old\nnew\nold\nnew");
+}
