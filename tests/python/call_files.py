@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import glob
 import importlib.util
 import mmap
 import os
@@ -278,6 +279,25 @@ class CallFiles(unittest.TestCase):
             executor.submit(Path("full/b").write_text, "b").result()
             self.assertRaises(FileNotFoundError, executor.submit(Path("absent/c").write_text, "c").result)
         self.assertEqual(files(), {"empty/a": "a", "full/b": "b", "full/earlier": ""})
+
+    def test_a_call_may_write_to_a_folder_that_the_caller_makes_later(self) -> None:
+        write("sent/file", "")
+        with project() as executor:
+            executor.submit(int).result()
+            for folder in ("first", "sent/second/deep", "first/third"):
+                os.makedirs(folder)
+                executor.submit(shell, f"echo -n a > {folder}/a").result()
+            write("run/settings", "")
+            for _ in range(2):
+                self.assertRaisesRegex(HeadroomError, "such as run;", executor.submit(glob.glob, "run/*").result)
+                restart_worker(executor)
+            executor.submit(Path("run/b").write_text, "b").result()
+            write("gone/file", "")
+            executor.submit(int).result()
+            shutil.rmtree("gone")
+            self.assertEqual(executor.submit(glob.glob, "gone/*").result(), [])
+        written = dict.fromkeys(["first/a", "sent/second/deep/a", "first/third/a"], "a")
+        self.assertEqual(files(), {**written, "run/b": "b", "run/settings": "", "sent/file": ""})
 
     def test_calls_that_append_to_one_file_at_the_same_time_lose_nothing(self) -> None:
         def append(_: int) -> None:

@@ -60,7 +60,7 @@ class Worker:
         self._revision = Revision()
         with contextlib.chdir(self.folder):
             self._sandbox = Sandbox(".")
-        self._catch_up = CatchUp(self._sandbox, self._download)
+        self.catch_up_state = CatchUp(self._sandbox, self._download)
 
     def _download(self, uri: str) -> IO[bytes]:
         spooled = next(it for it in self._revision.objects if it.sha256 == uri)
@@ -70,7 +70,7 @@ class Worker:
     def catch_up(self, revision: Revision) -> None:
         self._revision = revision
         with contextlib.chdir(self.folder):
-            self._catch_up.apply(revision.number, [it.sha256 for it in revision.objects])
+            self.catch_up_state.apply(revision.number, [it.sha256 for it in revision.objects])
 
     def call(self, line: str) -> IO[bytes]:
         shell(line, self.folder)
@@ -89,6 +89,7 @@ class SharedFiles(unittest.TestCase):
         self.caller = Path(shutil.copytree(self.project, base / "caller"))
         sent = {path.relative_to(self.caller): stamp_of(path.lstat()) for path in self.caller.rglob("*")}
         self.destination = Destination(self.caller, self.caller, sent)
+        self.destination.shared.watch_for_folders(".")
 
     def receive(self, result: IO[bytes], context: str = "") -> None:
         result.seek(0)
@@ -143,6 +144,7 @@ class SharedFiles(unittest.TestCase):
         self.assertIn("log was not sent", str(self.destination.receive(result, time.time_ns())))
         worker.catch_up(self.destination.shared.current_revision())
         self.assertEqual(tree(worker.folder), tree(self.project) | {"edited": ("mine\n", 0)})
+        self.assertEqual(worker.catch_up_state.left_out, {"moved/"})
         self.receive(worker.call("echo more >> edited"))
         self.assertEqual((self.caller / "edited").read_text(), "mine\nmore\n")
 
@@ -156,6 +158,16 @@ class SharedFiles(unittest.TestCase):
         reader.catch_up(self.destination.shared.current_revision())
         for folder in (self.caller, reader.folder):
             self.assertEqual([it.name for it in sorted(folder.glob("runs/*"), key=os.path.getmtime)], ["b", "c", "a"])
+
+    def test_a_submission_looks_only_at_what_has_changed(self) -> None:
+        self.start()
+        worker = Worker(self.project)
+        self.receive(worker.call("mkdir out; for name in $(seq 500); do touch out/$name; done"))
+        self.destination.shared.current_revision()
+        self.receive(worker.call("touch out/last"))
+        with mock.patch.object(Path, "lstat", autospec=True, side_effect=os.lstat) as lstat:
+            self.destination.shared.current_revision()
+        self.assertLess(lstat.call_count, 20)
 
     def test_a_worker_downloads_each_file_only_a_few_times(self) -> None:
         self.start()

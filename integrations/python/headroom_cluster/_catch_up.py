@@ -5,7 +5,6 @@ import os
 import shutil
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
@@ -29,6 +28,8 @@ class CatchUp:
     def __init__(self, sandbox: Sandbox, download: Callable[[str], IO[bytes]]) -> None:
         self.revision = 0
         self.placeholders = Placeholders()
+        # The folders that the caller has filled since its first call, as `LeftOutFiles` names them.
+        self.left_out: frozenset[str] = frozenset()
         self._sandbox = sandbox
         self._download = download
         self._applied_indexes: set[str] = set()
@@ -65,6 +66,8 @@ class CatchUp:
             for change in index.changes:
                 latest[change.path] = (change, contents_uri, offset)
                 offset += change.size_bytes
+        left_out = {path for path, (change, _, _) in latest.items() if change.action == Action.LEAVE_OUT}
+        self.left_out = self.left_out - {f"{path}/" for path in latest} | {f"{path}/" for path in left_out}
         due = [it for _, it in sorted(latest.items()) if self._is_due(it[0])]
         with ExitStack() as stack:
             uris = {uri for change, uri, _ in due if change.size_bytes}
@@ -86,7 +89,7 @@ class CatchUp:
             set_folder_times(it for it in paths if it[1].parent.is_dir() and not is_behind_link(it[1]))
 
     def _is_due(self, change: Change) -> bool:
-        if self._sandbox.has_newer_change(change.path, self._received[0]):
+        if change.action == Action.LEAVE_OUT or self._sandbox.has_newer_change(change.path, self._received[0]):
             return False
         if change.path in self.placeholders and change.action != Action.WITHHOLD:
             return True
@@ -102,8 +105,7 @@ class CatchUp:
         elif change.action == Action.MAKE_FOLDER:
             path.mkdir(parents=True, exist_ok=True)
         else:
-            # With an old version, a file that exists gets the mode too.
-            write_file(replace(change, old_version=""), content, path)
+            write_file(change, content, path)
         self._sandbox.adopt(change.path, change.new_version)
 
     def refusal_for(self, placeholder: str) -> Manifest:

@@ -1,6 +1,7 @@
 """A worker's runner as its relay sees it: a process that takes calls, needs objects, writes output and may die."""
 
 import codecs
+import json
 import os
 import re
 import selectors
@@ -44,6 +45,7 @@ class Child:
         self._orders = open(orders_in, "wb")
         self._answers = open(answers_out, "rb", buffering=0)
         self._on_output = on_output
+        self._left_out: frozenset[str] = frozenset()
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._answers, selectors.EVENT_READ)
         for name in ("stdout", "stderr"):
@@ -54,6 +56,11 @@ class Child:
         # `receive` notices a process that has died.
         with suppress(BrokenPipeError):
             write_frame(self._orders, kind, data)
+
+    def tell_left_out(self, paths: frozenset[str]) -> None:
+        if paths != self._left_out:
+            self._left_out = paths
+            self.send(Kind.LEFT_OUT, json.dumps(sorted(paths)).encode())
 
     def receive(self, timeout_s: float) -> tuple[Kind, bytes | IO[bytes]] | None:
         """Copies output until a message comes. A large one is in a file. Raises `EOFError` if the process has died."""

@@ -186,7 +186,7 @@ class Destination:
             _remove_if_empty(path)
         elif change.action == Action.MAKE_FOLDER and not path.is_dir():
             path.mkdir(mode=0o700 | (change.new_mode or 0), parents=True)
-        elif change.action == Action.MAKE_FOLDER and change.old_version:
+        elif change.action == Action.SET_FOLDER_MODE:
             path.chmod(0o700 | (change.new_mode or 0))
         elif change.action == Action.MAKE_FOLDER or not self._is_due(change, path, content, worker, submitted_ns):
             self.shared.note_equal(name, path, worker)
@@ -197,7 +197,9 @@ class Destination:
             if change.action == Action.REMOVE:
                 path.unlink()
             else:
-                write_file(change, content, path)
+                # A call that has not seen the file has not chosen its mode.
+                keeps_mode = change.old_version is None and path.exists()
+                write_file(replace(change, new_mode=None) if keeps_mode else change, content, path)
                 note_version(path, path.lstat(), change.new_version)
         self.shared.note_change(name, path, worker)
 
@@ -224,7 +226,7 @@ class Destination:
         named = self._named(change.path)
         path = Path(os.path.realpath(named.parent), named.name)
         # As the call would have done here, it writes through a link that its worker has not got.
-        if change.action in (Action.WRITE, Action.MAKE_FOLDER):
+        if change.action in (Action.WRITE, Action.MAKE_FOLDER, Action.SET_FOLDER_MODE):
             path = Path(os.path.realpath(path))
         if not path.is_relative_to(self.root):
             raise _Conflict(f"leads to {path}, outside of {self.root}; let the call write to a path inside that folder")

@@ -17,6 +17,8 @@ from ._frames import Kind, read_exactly, read_header, write_frame
 COPY_BYTES = 1 << 20
 # The version of a file that a worker has got with the project.
 SENT_VERSION = "sent"
+# What has such a name is no file of the user.
+OWN_PREFIX = ".headroom-"
 # These libraries keep logs or a cache there, which are made for processes that do not know of each other.
 LIBRARY_FOLDER = re.compile(r"(^|/)(catboost_info|joblib|lightning_logs)(/|$)")
 # The caller passes on so many bytes of the calls' files, and the second amount once a call has lacked one.
@@ -39,6 +41,9 @@ class Action(enum.IntEnum):
     REMOVE_FOLDER = 5
     WITHHOLD = 6
     """The caller has a version of the file that it does not pass on."""
+    LEAVE_OUT = 7
+    """The caller has made this folder, and has files of its own in it."""
+    SET_FOLDER_MODE = 8
 
 
 class Access(enum.IntEnum):
@@ -181,7 +186,7 @@ def write_file(change: Change, content: IO[bytes], path: Path) -> None:
         with path.open("r+b") as file:
             copy_content(change, content, file)
             file.truncate()
-        if change.old_version is not None and change.new_mode is not None:
+        if change.new_mode is not None:
             path.chmod(change.new_mode & 0o777)
     else:
         mode = (old_mode or 0o666 if change.new_mode is None else change.new_mode) & 0o777

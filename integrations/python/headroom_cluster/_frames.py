@@ -21,6 +21,8 @@ class Kind(enum.IntEnum):
     HAS_CHILDREN = 9
     # A result that goes to the caller begins with this, if the call has changed files.
     FILES = 10
+    # It comes before a call, if the caller has made further folders that the worker lacks.
+    LEFT_OUT = 11
 
 
 def write_frame(pipe: IO[bytes], kind: Kind, data: bytes | memoryview) -> None:

@@ -13,6 +13,9 @@ from ._libc import call_libc
 IN_ACCESS = 0x1
 IN_MODIFY = 0x2
 IN_CLOSE_NOWRITE = 0x10
+# IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
+NAME_CHANGES = 0x40 | 0x80 | 0x100 | 0x200
+IN_ISDIR = 0x40000000
 IN_Q_OVERFLOW = 0x4000
 IN_IGNORED = 0x8000
 IN_EXCL_UNLINK = 0x4000000
@@ -23,8 +26,8 @@ READ_BYTES = 64 << 10
 
 
 class Watched(enum.IntEnum):
-    # IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.
-    CHANGES = 0x2 | 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200
+    # IN_ATTRIB and IN_CLOSE_WRITE are the others.
+    CHANGES = IN_MODIFY | NAME_CHANGES | 0x4 | 0x8
     # IN_ACCESS, IN_CLOSE_NOWRITE and IN_OPEN.
     OPENS = 0x1 | 0x10 | 0x20
 
@@ -55,7 +58,10 @@ class FolderWatch:
         self._folders[watch] = folder
 
     def take_changed(self) -> dict[str, bool] | None:
-        """Each path with whether its file was written or read. `None`: anything may have changed."""
+        """Each path with whether its file was written or read, or its folder made or removed.
+
+        `None`: anything may have changed.
+        """
         self._read_events()
         paths = None if self._descriptor < 0 or self._has_overflowed else self._paths
         self._paths = {}
@@ -87,4 +93,5 @@ class FolderWatch:
             self._folders.pop(watch, None)
         elif name and watch in self._folders:
             path = os.path.join(self._folders[watch], name)
-            self._paths[path] = self._paths.get(path, False) or bool(mask & (IN_MODIFY | IN_ACCESS | IN_CLOSE_NOWRITE))
+            of_content = NAME_CHANGES if mask & IN_ISDIR else IN_MODIFY | IN_ACCESS | IN_CLOSE_NOWRITE
+            self._paths[path] = self._paths.get(path, False) or bool(mask & of_content)

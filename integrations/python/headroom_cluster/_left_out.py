@@ -47,10 +47,15 @@ class LeftOutFiles:
         # What the last glob looks for in each folder that it lists.
         self._glob_names = "*"
         self._sandbox = sandbox
+        self._first_paths = list(paths)
+        self.set_later_paths([])
+
+    def set_later_paths(self, paths: list[str]) -> None:
+        """Those that the caller has made since its first call."""
         self._root = _Node()
-        for path in paths:
+        for path in (*self._first_paths, *paths):
             node = self._root
-            for name in PurePosixPath(sandbox, path).parts[1:]:
+            for name in PurePosixPath(self._sandbox, path).parts[1:]:
                 node = node.children.setdefault(name, _Node())
             node.is_left_out = True
             node.is_folder = path.endswith("/")

@@ -1,6 +1,5 @@
 """Finds the project that an executor takes along when its options name none."""
 
-import itertools
 import os
 import stat
 from collections.abc import Iterable
@@ -10,8 +9,6 @@ from pathlib import Path
 from ._folder import NOT_REPORTED, Folder, name_of
 
 REQUIREMENTS = ("uv.lock", "requirements.txt")
-# Their names are a part of the workers' command.
-MAX_EMPTY_FOLDERS = 100
 
 
 def requirements_in(folder: Path) -> Path | None:
@@ -22,7 +19,7 @@ def find_project() -> Path | None:
     """The working directory, or the checkout of the same owner that it is in, if that has requirements."""
     here = Path.cwd().resolve()
     for folder in (here, *here.parents):
-        if _holds_home(folder) or folder.stat().st_uid != here.stat().st_uid:
+        if holds_home(folder) or folder.stat().st_uid != here.stat().st_uid:
             break
         is_root = any((folder / name).exists() for name in (".git", "pyproject.toml"))
         if (folder == here or is_root) and requirements_in(folder):
@@ -32,43 +29,25 @@ def find_project() -> Path | None:
     return None
 
 
-def _holds_home(folder: Path) -> bool:
+def holds_home(folder: Path) -> bool:
+    """No node should learn the names in such a folder, unless its user sends it."""
     return Path(os.path.expanduser("~")).resolve().is_relative_to(folder)
 
 
 def unsent_paths(directory: Path | None, left_out: Iterable[Path]) -> list[str]:
     """What the calls must not take for empty, as `LeftOutFiles` reads it. Without a directory, nothing was sent."""
-    root, paths = _left_out(directory, left_out)
-    if root is None:
-        return []
-    names = [name_of(root, path) for path in paths if _may_have_data(root / path)]
+    if directory is None:
+        try:
+            directory = Path.cwd().resolve()
+            left_out = [Path(name) for name in sorted(os.listdir(directory)) if name not in NOT_REPORTED]
+        except OSError:
+            # The caller would find nothing there either.
+            return []
+        if holds_home(directory):
+            return []
+    names = [name_of(directory, path) for path in left_out if _may_have_data(directory / path)]
     # A path that the caller has made absolute leads nowhere on a node.
-    return [*names, f"{root.as_posix()}/"]
-
-
-def empty_folders(directory: Path | None, left_out: Iterable[Path]) -> list[str]:
-    """Those that were not sent. The caller may have made them for the files of its calls."""
-    root, paths = _left_out(directory, left_out)
-    empty = (path.as_posix() for path in paths if root and _is_empty_folder(root / path))
-    return list(itertools.islice(empty, MAX_EMPTY_FOLDERS))
-
-
-def _left_out(directory: Path | None, left_out: Iterable[Path]) -> tuple[Path | None, Iterable[Path]]:
-    if directory is not None:
-        return directory, left_out
-    # Otherwise the caller would find nothing there either.
-    with suppress(OSError):
-        here = Path.cwd().resolve()
-        # No node should learn the names in a home.
-        if not _holds_home(here):
-            return here, [Path(name) for name in sorted(os.listdir(here)) if name not in NOT_REPORTED]
-    return None, []
-
-
-def _is_empty_folder(path: Path) -> bool:
-    with suppress(OSError), os.scandir(path) as entries:
-        return not any(entries) and not path.is_symlink()
-    return False
+    return [*names, f"{directory.as_posix()}/"]
 
 
 def _may_have_data(path: Path) -> bool:

@@ -29,14 +29,14 @@ from pathlib import Path
 from typing import IO, NoReturn, TypeVar
 
 from . import _sign_in
-from ._catch_up import CatchUp
+from ._call_files import NO_ACCESSES, CallFiles, Refusal
 from ._child import SIGKILL, Child, MemoryKills
-from ._errors import ApiError, HeadroomError, Unreachable, is_disk_full
-from ._file_changes import Access, Accesses, Action, Change, Manifest, Reads
+from ._errors import ApiError, Unreachable, is_disk_full
+from ._file_changes import Accesses, Manifest
 from ._frames import Kind
 from ._http import Json, Transport
 from ._processes import Process, adopt_orphans, reap_orphans
-from ._sandbox import Sandbox, separate_home, with_access
+from ._sandbox import separate_home
 
 T = TypeVar("T")
 
@@ -60,13 +60,10 @@ INTERRUPTION_PAUSE_S = 3
 MAX_POLL_S = 2.0
 MAX_MESSAGE_CHARS = 200
 MAX_NAMED_REQUIREMENTS = 5
-# After so many calls that have changed files, a worker leaves, and another one starts.
-MAX_WRITING_CALLS = 100_000
 # As in the queue, crates/jobs/src/calls.rs.
 WORKER_ERROR = 75
 TIMED_OUT = 124
 INTERRUPTED = 125
-NO_ACCESSES = Accesses()
 
 
 class Interruption(enum.Enum):
@@ -107,7 +104,6 @@ def interrupted(call_id: int, cause: Interruption, message: str) -> Result:
 
 
 def refused(call_id: int, manifest: Manifest) -> Result:
-    """Neither the call's values nor its files reach the caller."""
     data = io.BytesIO()
     manifest.write(data)
     return Result({"id": call_id, "ending": "raised", "may_retry": False}, data.getvalue())
@@ -131,14 +127,7 @@ class Relay:
         self._objects: dict[str, IO[bytes]] = {}
         self._memory_kills = MemoryKills()
         self._child: Child | None = None
-        self._sandbox: Sandbox
-        self._catch_up: CatchUp
-        # The files that the runner can write through its memory.
-        self._mapped_files: set[str] = set()
-        # The calls whose changes the sandbox has.
-        self._writing_calls: set[int] = set()
-        # The sandbox has changes that never reach the caller, on which no call may build.
-        self._needs_new_sandbox = False
+        self._files: CallFiles
         # This guards the rest, which both threads use.
         self._changed = threading.Condition()
         self._waiting: deque[Json] = deque()
@@ -268,16 +257,8 @@ class Relay:
     def _run_calls(self) -> None:
         try:
             adopt_orphans()
-            # A node before 0.14 copies the logs to the sandbox, until they are removed there.
-            for name in self._settings["unsent_logs"]:
-                Path(name).unlink(missing_ok=True)
-            for name in self._settings["folders"]:
-                # An upload may have this name.
-                with suppress(FileExistsError):
-                    os.makedirs(name)
             separate_home(self._own_folder / "home")
-            self._sandbox = Sandbox(self._settings["folder"])
-            self._catch_up = CatchUp(self._sandbox, self._download)
+            self._files = CallFiles(self._settings, self._download, self._mapped_files)
             while self._exit_code is None:
                 self._run_batch()
             return
@@ -316,7 +297,7 @@ class Relay:
                 self._running = None
                 if result and result.worker_exit_code is not None:
                     self._exit_code = result.worker_exit_code
-                elif self._needs_new_sandbox:
+                elif self._files.needs_new_sandbox:
                     self._exit_code = 0
                 if self._exit_code is not None:
                     self._waiting.clear()
@@ -337,16 +318,17 @@ class Relay:
 
     def _run_call(self, call: Json) -> Result | None:
         """`None`: it was cancelled, or is left to another worker."""
-        files = self._shared_files
         dropped_outcomes, limit_s, data = call["data"].split(" ")
         try:
-            self._catch_up.apply(files["revision"], files["objects"])
-            # A call whose result was lost would find its own files.
-            if call["id"] in self._writing_calls or self._catch_up.may_have_dropped_files(int(dropped_outcomes)):
-                self._needs_new_sandbox = True
+            self._files.prepare(call["id"], self._shared_files, int(dropped_outcomes))
+            if self._files.needs_new_sandbox:
                 return None
             self._child = self._child or Child(self._command, self._say)
+            self._child.tell_left_out(self._files.left_out)
             return self._follow_call(self._child, call, limit_s, base64.b64decode(data))
+        except Refusal as refusal:
+            self._abandon_call()
+            return refused(call["id"], refusal.manifest)
         except OSError as error:
             cause = Interruption.DISK_FULL if is_disk_full(error) else Interruption.WORKER_ERROR
             self._kill_child()
@@ -369,12 +351,9 @@ class Relay:
             polled = time.monotonic()
             try:
                 kind, answer = child.receive(FLUSH_S) or (None, b"")
-            except EOFError:
-                if not self._catch_up.placeholders.first_read():
-                    raise
-            if used := self._catch_up.placeholders.first_read():
-                self._abandon_call()
-                return refused(call["id"], self._catch_up.refusal_for(used))
+            finally:
+                # The runner may have crashed because of what it has read.
+                self._files.check_reads()
             used_s += min(time.monotonic() - polled, MAX_POLL_S)
             if kind is None:
                 continue
@@ -399,45 +378,12 @@ class Relay:
         self, call_id: int, kind: Kind, values: bytes | IO[bytes], accesses: Accesses, leftovers: list[Process]
     ) -> Result:
         unfinished = self._kill_leftovers(leftovers)
-        has_raised = kind != Kind.RETURNED
-        ending = "raised" if has_raised else "returned"
+        ending = "returned" if kind == Kind.RETURNED else "raised"
         outcome = {"id": call_id, "ending": ending, "may_retry": kind == Kind.RAISED_TO_RETRY}
-        try:
-            changes = [with_access(change, accesses) for change in self._take_changes(accesses)]
-            if path := next((it.path for it in changes if it.path in unfinished), None):
-                raise HeadroomError(
-                    f"the call has returned while `{unfinished[path]}` was still writing {path}; "
-                    "wait for that process in the call, or stop it there"
-                )
-            if used := self._catch_up.placeholders.used_by(changes):
-                self._needs_new_sandbox = bool(changes)
-                return refused(call_id, self._catch_up.refusal_for(used))
-            if changes:
-                self._writing_calls.add(call_id)
-                # The queue drops the outcome of a call that it retries.
-                self._needs_new_sandbox = kind == Kind.RAISED_TO_RETRY or len(self._writing_calls) >= MAX_WRITING_CALLS
-            reads = None
-            if self._settings["is_sole_worker"] and (changes or has_raised or accesses is not NO_ACCESSES):
-                paths = accesses.paths(Access.READ) + accesses.paths(Access.REMOVED)
-                paths += [it.path for it in changes if it.access != Access.REPLACED and it.action != Action.MAKE_FOLDER]
-                patterns = accesses.paths(Access.LISTED)
-                reads = Reads(paths, patterns, accesses.has_started_program, has_raised, self._catch_up.revision)
-            return Result(outcome, self._sandbox.pack(changes, accesses.paths(Access.REMOVED), reads, values))
-        except (PermissionError, FileNotFoundError) as error:
-            problem = f"a file of the call cannot be sent to the caller: {error}; leave it readable, or remove it"
-        except HeadroomError as error:
-            problem = str(error)
-        self._needs_new_sandbox = True
-        return refused(call_id, Manifest([], problem))
+        return Result(outcome, self._files.pack(call_id, kind, values, accesses, unfinished))
 
-    def _take_changes(self, accesses: Accesses) -> list[Change]:
-        mapped_before = self._mapped_files
-        # The search takes longer than an empty call.
-        if self._child and (
-            mapped_before or Access.MODIFIED in accesses.by_path.values() or self._sandbox.has_events()
-        ):
-            self._mapped_files = self._child.mapped_files()
-        return self._sandbox.take_changes(mapped_before | self._mapped_files)
+    def _mapped_files(self) -> set[str]:
+        return self._child.mapped_files() if self._child else set()
 
     def _kill_leftovers(self, leftovers: list[Process]) -> dict[str, str]:
         """Returns the files that they were writing, with their commands."""
@@ -452,10 +398,7 @@ class Relay:
 
     def _abandon_call(self) -> None:
         self._kill_child()
-        try:
-            self._needs_new_sandbox = bool(self._sandbox.take_changes())
-        except OSError:
-            self._needs_new_sandbox = True
+        self._files.abandon()
 
     def _kill_child(self) -> None:
         if self._child:

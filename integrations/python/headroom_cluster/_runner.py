@@ -56,12 +56,15 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
     folder = os.path.abspath(folder)
     own_pid = os.getpid()
     faulthandler.enable()
-    left_out = json.loads(get_data("headroom_cluster", LEFT_OUT_FILE) or b"")
+    left_out = LeftOutFiles(WorkerFiles.sandbox, json.loads(get_data("headroom_cluster", LEFT_OUT_FILE) or b""))
     accesses = FileAccesses(WorkerFiles.sandbox)
     accesses.watch_existence_checks()
-    _audit(LeftOutFiles(WorkerFiles.sandbox, left_out), accesses)
+    _audit(left_out, accesses)
     while True:
-        _, data = read()
+        kind, data = read()
+        if kind == Kind.LEFT_OUT:
+            left_out.set_later_paths(json.loads(data))
+            continue
         sys.argv = [""]
         for descriptor, name in ((1, "stdout"), (2, "stderr")):
             if getattr(getattr(sys, name), "closed", False):

@@ -19,6 +19,7 @@ from typing import IO
 from ._errors import HeadroomError
 from ._file_access import ALWAYS_WRITTEN_WHOLE
 from ._file_changes import (
+    OWN_PREFIX,
     SENT_VERSION,
     Access,
     Accesses,
@@ -36,7 +37,6 @@ from ._pickling import MAX_INLINE_BYTES
 
 MAX_CHANGED_BYTES = 1 << 30
 MAX_CHANGED_FILES = 100_000
-OWN_PREFIX = ".headroom-"
 # The times of files come from a clock that advances in steps of at most this length.
 FILE_CLOCK_STEP_S = 0.01
 CLOCK_REALTIME_COARSE = 5
@@ -252,7 +252,7 @@ class Sandbox:
                 folder[name] = old
                 yield made
             elif mode != self._folder_modes[path]:
-                yield replace(made, old_version=SENT_VERSION)
+                yield replace(made, action=Action.SET_FOLDER_MODE)
             self._folder_modes[path] = mode
             yield from self._compare_folder(path, old)
         elif status and kind in (stat.S_IFREG, stat.S_IFLNK) and not isinstance(old, dict):

@@ -4,21 +4,25 @@ They travel in segments, of which a worker downloads those that are new to it. E
 as the one before, so there are few, and a file is sent again only a few times. `_catch_up.py` is the worker's side.
 """
 
+import enum
 import mmap
 import os
 import posixpath
 import stat
 import tempfile
+from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import IO
 
+from ._caller_watch import CallerWatch
 from ._file_changes import (
     COPY_BYTES,
     MAX_SHARED_BYTES,
     MAX_UNASKED_BYTES,
+    OWN_PREFIX,
     Action,
     Change,
     Index,
@@ -29,7 +33,7 @@ from ._file_changes import (
     stamp_of,
 )
 from ._file_versions import Versions, folder_lock, is_edit, note_edit
-from ._inotify import FolderWatch
+from ._folder import NOT_REPORTED
 from ._path_table import PathTable
 from ._spool import Spool, SpooledObject
 
@@ -37,6 +41,16 @@ from ._spool import Spool, SpooledObject
 MAX_FILES = 200_000
 # What a file weighs besides its content.
 ENTRY_BYTES = 256
+# The caller's new folders are found in so many of its folders, those near the top first.
+MAX_WATCHED_FOLDERS = 2_000
+
+
+class _Origin(enum.Enum):
+    CALL = enum.auto()
+    EMPTY_FOLDER = enum.auto()
+    """The caller has made it."""
+    FILLED_FOLDER = enum.auto()
+    """The caller has made it, and has files in it that no worker gets."""
 
 
 @dataclass
@@ -52,6 +66,7 @@ class _File:
     stamp: Stamp | None = None
     shared_bytes: int = 0
     is_withheld: bool = False
+    origin: _Origin = _Origin.CALL
 
 
 @dataclass(frozen=True)
@@ -85,17 +100,56 @@ class SharedFiles:
         self._is_outdated = False
         self._new_paths: set[str] = set()
         self._new_workers: set[str] = set()
-        self._watch: FolderWatch | None = None
-        self._watched_folders: set[str] = set()
+        self._watch = CallerWatch(versions.root)
+        # Those that each worker starts with. Empty: new folders are not looked for.
+        self._known_folders: set[str] = set()
         # The last change of a file that was sent, whose old content a program would read without an error.
         self._last_of_sent: str | None = None
+
+    def watch_for_folders(self, start_folder: str) -> None:
+        """From now on, the workers also learn of the folders that the caller makes, since calls may write there."""
+        self._watch.add("" if start_folder == "." else start_folder)
+        self._known_folders = set(self._watch.folders)
+        self._note_folders(self._watch.all_subfolders(), is_first=True)
+
+    def _note_folders(self, paths: Iterable[str], *, is_first: bool = False) -> None:
+        waiting = deque(paths)
+        while waiting:
+            path = waiting.popleft()
+            source = self._versions.root / path
+            known = self._files.values.get(path)
+            if path in self._known_folders or known and known.source and known.origin != _Origin.FILLED_FOLDER:
+                continue
+            if not _is_users_folder(source):
+                continue
+            if self._versions.was_sent(source):
+                self._known_folders.add(path)
+            elif not _has_files(source):
+                self._note_folder(path, _Origin.EMPTY_FOLDER)
+            else:
+                # The workers start with a list of those that were there at the first call.
+                if not is_first and not (known and known.source):
+                    self._note_folder(path, _Origin.FILLED_FOLDER)
+                continue
+            if len(self._watch.folders) < MAX_WATCHED_FOLDERS:
+                self._watch.add(path)
+                waiting += self._watch.subfolders(path)
+
+    def _note_folder(self, path: str, origin: _Origin) -> None:
+        if file := self._renew(path, origin):
+            file.source = self._versions.root / path
 
     def inherit(self, earlier: "SharedFiles") -> None:
         """Takes over the files of an earlier executor that were not sent."""
         if earlier._versions.root != self._versions.root:
             return
         for path, file in earlier._files.values.items():
-            if file.source and not self._versions.was_sent(file.source) and _status(file.source):
+            if (
+                file.origin == _Origin.CALL
+                and file.source
+                and not self._versions.was_sent(file.source)
+                and _status(file.source)
+            ):
                 self.note_change(path, file.source, worker="")
 
     def note_received(self, worker: str, sequence: int) -> None:
@@ -118,12 +172,13 @@ class SharedFiles:
 
     def note_refusal(self, path: str, worker: str) -> None:
         """The worker has to take its change back."""
-        if file := self._renew(path):
+        known = self._files.values.get(path)
+        if file := self._renew(path, known.origin if known else _Origin.CALL):
             file.workers.discard(worker)
             if self._versions.was_sent(self._versions.root / path):
                 file.source = file.source or self._versions.root / path
 
-    def _renew(self, path: str) -> _File | None:
+    def _renew(self, path: str, origin: _Origin = _Origin.CALL) -> _File | None:
         if path not in self._files.values:
             if len(self._files.values) >= MAX_FILES:
                 return None
@@ -131,6 +186,7 @@ class SharedFiles:
         self._new_paths.add(path)
         file = self._files.values[path]
         file.revision = None
+        file.origin = origin
         return file
 
     def was_changed_by_another(self, path: str, worker: str) -> bool:
@@ -146,7 +202,11 @@ class SharedFiles:
             paths = [*paths, self._last_of_sent]
         for path in self._files.used(paths, reads.listed_patterns):
             file = self._files.values[path]
-            if worker not in file.workers and (file.revision is None or file.revision > reads.revision):
+            if (
+                file.origin == _Origin.CALL
+                and worker not in file.workers
+                and (file.revision is None or file.revision > reads.revision)
+            ):
                 return path
         return None
 
@@ -158,27 +218,20 @@ class SharedFiles:
 
     def current_revision(self) -> Revision:
         with folder_lock:
-            self._new_paths.update(self._edited_paths())
+            self._note_edits()
             if self._is_outdated or self._new_paths:
                 self._is_outdated = False
                 self._add_segment()
             return self._revision
 
-    def _edited_paths(self) -> list[str]:
-        if self._watch is None:
-            return []
-        paths: Iterable[str] | None = self._watch.take_changed()
-        if paths is None or not self._watched_folders.isdisjoint(paths):
-            paths = self._files.values
-            for folder in self._watched_folders:
-                self._add_watch(folder)
+    def _note_edits(self) -> None:
         files = self._files.values
-        return [path for path in paths if path in files and files[path].stamp != _stamp(_status(files[path].source))]
-
-    def _add_watch(self, folder: str) -> None:
-        self._watch = self._watch or FolderWatch(str(self._versions.root))
-        if (self._versions.root / folder).is_dir():
-            self._watch.add(folder)
+        changed = self._watch.take_changed()
+        for path in files if changed is None else filter(files.__contains__, changed):
+            if files[path].stamp != _stamp(_status(files[path].source)):
+                self._new_paths.add(path)
+        if self._known_folders:
+            self._note_folders(self._watch.all_subfolders() if changed is None else changed)
 
     def _add_segment(self) -> None:
         number = self._revision.number + 1
@@ -203,10 +256,8 @@ class SharedFiles:
 
     def _allot(self, paths: set[str], revision: int) -> int:
         """Decides which files are withheld, the largest first. Returns the weight of the others."""
-        folders = {parent.as_posix() for path in paths for parent in PurePosixPath(path).parents}
-        for folder in {"" if it == "." else it for it in folders} - self._watched_folders:
-            self._watched_folders.add(folder)
-            self._add_watch(folder)
+        for folder in set(map(posixpath.dirname, paths)):
+            self._watch.add(folder)
         files = [self._files.values[path] for path in paths]
         self._shared_bytes -= sum(file.shared_bytes for file in files)
         sizes = [(status.st_size if (status := _status(file.source)) and _is_file(status) else 0) for file in files]
@@ -229,7 +280,13 @@ class SharedFiles:
         if file.source is None or status is None:
             return absent
         if stat.S_ISDIR(status.st_mode):
-            return Change(path, Action.MAKE_FOLDER, modified_ns=status.st_mtime_ns)
+            return Change(
+                path,
+                Action.LEAVE_OUT if file.origin == _Origin.FILLED_FOLDER else Action.MAKE_FOLDER,
+                modified_ns=status.st_mtime_ns,
+            )
+        if file.origin != _Origin.CALL:
+            return absent
         version = self._versions.of(file.source, status)
         # The caller may have put a secret there.
         if is_edit(version) and "/." in f"/{path}" and not self._versions.was_sent(file.source):
@@ -270,6 +327,19 @@ def _status(source: Path | None) -> os.stat_result | None:
     with suppress(OSError):
         return source.lstat() if source and not is_behind_link(source) else None
     return None
+
+
+def _is_users_folder(path: Path) -> bool:
+    if path.name in NOT_REPORTED or path.name.startswith(OWN_PREFIX):
+        return False
+    status = _status(path)
+    return status is not None and stat.S_ISDIR(status.st_mode) and not os.path.exists(path / "pyvenv.cfg")
+
+
+def _has_files(folder: Path) -> bool:
+    with suppress(OSError), os.scandir(folder) as entries:
+        return any(not it.is_dir(follow_symlinks=False) or _has_files(Path(it.path)) for it in entries)
+    return True
 
 
 def _is_file(status: os.stat_result) -> bool:

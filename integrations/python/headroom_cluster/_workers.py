@@ -20,7 +20,7 @@ from ._file_versions import folder_lock
 from ._inputs import Inputs
 from ._job import Job
 from ._options import Options
-from ._project import empty_folders, find_project, requirements_in, unsent_paths
+from ._project import find_project, holds_home, requirements_in, unsent_paths
 from ._runner import LEFT_OUT_FILE
 from ._shared_files import SharedFiles
 from ._worker import RELAY_PACKAGES, STANDARD_LIBRARY
@@ -91,10 +91,12 @@ class Workers:
         """Where the files of the calls go."""
         root = self.inputs.directory or Path.cwd().resolve()
         destination = Destination(root, root / self._folder, self.inputs.stamps)
-        if self.earlier_files:
-            with folder_lock:
+        with folder_lock:
+            if self.earlier_files:
                 destination.shared.inherit(self.earlier_files)
-            self.earlier_files = None
+            if self.inputs.directory or not holds_home(root):
+                destination.shared.watch_for_folders(self._folder)
+        self.earlier_files = None
         return destination
 
     @cached_property
@@ -133,8 +135,6 @@ class Workers:
             "import_order": _import_order(self.inputs.directory),
             "folder": self._folder,
             "is_lent": self._is_lent,
-            "unsent_logs": [name for name in ("stdout", "stderr") if Path(name) not in self.inputs.stamps],
-            "folders": [self._folder, *empty_folders(self.inputs.directory, self._left_out)],
             "is_sole_worker": self.count == 1,
             "requirements": self.inputs.requirements,
             "addresses": self._client._transport.addresses,
