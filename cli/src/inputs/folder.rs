@@ -28,6 +28,8 @@ pub(super) struct Folder {
     pub(super) name: PathBuf,
     /// By relative path, the root's own empty one included.
     entries: BTreeMap<PathBuf, Metadata>,
+    /// What [`Self::combine_with`] has found that the task lacks, by its path in the sandbox.
+    pub(super) left_out: Vec<PathBuf>,
 }
 
 impl Folder {
@@ -85,7 +87,7 @@ impl Folder {
                 );
             }
         }
-        Ok(Self { root, name: name.to_owned(), entries })
+        Ok(Self { root, name: name.to_owned(), entries, left_out: Vec::new() })
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -101,7 +103,7 @@ impl Folder {
     }
 
     /// What is not sent, without what is below a folder that is not.
-    pub(super) fn left_out(&self) -> Vec<PathBuf> {
+    fn find_left_out(&self) -> Vec<PathBuf> {
         let mut left_out = Vec::new();
         for (path, _) in self.entries.iter().filter(|(_, metadata)| metadata.is_dir()) {
             let children = fs::read_dir(self.root.join(path)).into_iter().flatten().flatten();
@@ -115,7 +117,8 @@ impl Folder {
     pub(super) fn combine_with(&mut self, is_uploaded: impl Fn(&Path) -> bool) -> Vec<String> {
         self.entries
             .retain(|path, metadata| !metadata.is_symlink() || !is_uploaded(&self.name.join(path)));
-        let mut left_out = self.left_out();
+        let mut left_out = self.find_left_out();
+        self.left_out = left_out.iter().map(|path| self.name.join(path)).collect();
         let mut links = Vec::new();
         for (path, metadata) in &self.entries {
             if metadata.is_symlink()

@@ -61,7 +61,7 @@ impl Upload {
         let virtual_envs = folder.virtual_envs().map(Path::to_owned).collect();
         Ok(Upload {
             folder: Some(PackedFolder {
-                left_out: folder.left_out().iter().map(|path| folder.name.join(path)).collect(),
+                left_out: folder.left_out.clone(),
                 root: folder.root.clone(),
                 virtual_envs,
             }),

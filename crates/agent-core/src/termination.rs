@@ -38,8 +38,8 @@ impl Ending {
 
     /// When the supervisor has to request the end, unless somebody has done so.
     #[must_use]
-    pub fn time_limit(&self) -> Option<Time> {
-        self.time_limit.filter(|_| !self.is_requested())
+    pub const fn time_limit(&self) -> Option<Time> {
+        if self.is_requested() { None } else { self.time_limit }
     }
 
     /// Requests the end, for the supervisor's own `cause` or for the agent. Returns whether this is the

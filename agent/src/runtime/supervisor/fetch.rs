@@ -133,8 +133,11 @@ impl TemporaryInputs {
         let selections =
             self.saved_paths.iter().map(|it| Selection::of_pattern(&it.to_string_lossy()));
         let globs = Vec::from_iter(selections.filter_map(|it| it.pattern()));
+        if globs.is_empty() {
+            return;
+        }
         let is_matched = |path: &Path| globs.iter().any(|(_, set)| set.is_match(path));
-        for uri in self.uris.iter().filter(|_| !globs.is_empty()) {
+        for uri in &self.uris {
             if let (Some(input), Ok(sandbox)) =
                 (inputs::open(layout, uri), layout.open_sandbox(&self.sandbox))
                 && let Err(error) = fetcher::remove_links(uri, &input, &sandbox, is_matched)

@@ -449,8 +449,8 @@ impl Watch {
     }
 
     /// That of the task that runs now. In a batch, the one before has had its own.
-    fn time_limit(&self) -> Option<Time> {
-        self.ending.time_limit().filter(|_| self.has_executed && self.outcome.is_none())
+    const fn time_limit(&self) -> Option<Time> {
+        if self.has_executed && self.outcome.is_none() { self.ending.time_limit() } else { None }
     }
 
     /// Runs checks and enforces the time limit, unless the task is ending.

@@ -42,7 +42,7 @@ pub fn first_task(launch: &str) -> Option<&str> {
 /// As [`first_task`], for a launch of this job. The task of another kind of job may have such a name.
 #[must_use]
 pub fn first_task_in<'a>(job: &Job, launch: &'a str) -> Option<&'a str> {
-    first_task(launch).filter(|_| job.summary().kind == crate::spec::Kind::Array)
+    if job.summary().kind == crate::spec::Kind::Array { first_task(launch) } else { None }
 }
 
 /// A node names a task's run time only if it could run such tasks in a batch.
