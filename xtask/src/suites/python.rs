@@ -38,7 +38,7 @@ pub(super) fn run() -> Result<()> {
     mypy(&SOURCES)?;
     // This fails if the client uses something that only Unix has, or a newer Python.
     mypy(&["--platform=win32", "--python-version=3.10", SOURCES[0]])?;
-    ignored_tests::run(MODULE, "python_client::", 2, &[client])
+    ignored_tests::run(MODULE, "python_client::", 3, &[client])
 }
 
 pub(super) fn run_images() -> Result<()> {

@@ -24,7 +24,8 @@ fn users_see_shares_positions_and_usage() {
     ann.until("headroom queue --json | grep '\"running_tasks\":2,'");
     bob.out("headroom run --queue -n large -c 40 -- true; headroom run --queue -n later --after large -- true");
     cat.out("mkdir project; cd project; sbatch -J held --hold --wrap true; sbatch -J batch -c 40 --wrap true");
-    cat.until("headroom queue --json | grep '\"position\":3'");
+    // The array keeps a reservation, which comes first, until the next plan.
+    cat.until("headroom queue --json --user ann | grep '\"position\":3'");
 
     check_queue(bob);
     let total = "[ $(headroom status --json | grep -o '\"waiting\":[0-9]*' | cut -d: -f2) = 502 ]";
