@@ -1,6 +1,7 @@
 """The files that the calls of an `Executor` write. `lent_servers/python_client.rs` starts the cluster."""
 
 import contextlib
+import fcntl
 import functools
 import glob
 import importlib.util
@@ -25,6 +26,7 @@ from headroom_cluster import Client, Executor, HeadroomError, JobFailed, Options
 from headroom_cluster._calls import Calls
 from headroom_cluster._reader import ObjectLost, Reader
 from headroom_cluster._sandbox import Sandbox
+from headroom_cluster._shared_files import Revision, SharedFiles
 
 
 def write(name: str, text: str, mode: str = "w") -> str:
@@ -192,6 +194,10 @@ class CallFiles(unittest.TestCase):
         with Executor(1) as executor, self.assertWarnsRegex(UserWarning, "such as runs/0/score; yours are in"):
             executor.submit(write, "runs/0/score", "new").result()
         self.assertEqual([it.read_text() for it in Path().glob(".headroom-earlier-*/runs/0/score")], ["mine"])
+        (rules,) = Path().glob(".headroom-earlier-*/.gitignore")
+        rules.unlink()
+        with project() as executor:
+            self.assertEqual(executor.submit(glob.glob, ".*/runs/0/score").result(), [])
 
     def test_a_worker_that_starts_again_has_the_files_of_earlier_calls(self) -> None:
         for name in ("state", "parts/a", "claim"):
@@ -298,6 +304,41 @@ class CallFiles(unittest.TestCase):
             self.assertEqual(executor.submit(glob.glob, "gone/*").result(), [])
         written = dict.fromkeys(["first/a", "sent/second/deep/a", "first/third/a"], "a")
         self.assertEqual(files(), {**written, "run/b": "b", "run/settings": "", "sent/file": ""})
+
+    def test_a_search_fails_where_the_caller_has_added_a_file(self) -> None:
+        with Executor(1) as executor:
+            list(executor.map(write, ["out/0.txt", "out/1.txt", "out/log"], "abc"))
+            os.rename("out/1.txt", "out/best.txt")
+            search = executor.submit(glob.glob, "out/*.txt")
+            self.assertRaisesRegex(HeadroomError, "such as out/best.txt;", search.result)
+            self.assertEqual(executor.submit(glob.glob, "out/l*").result(), ["out/log"])
+            added = executor.submit(write, "out/best.txt", "x", "a")
+            self.assertRaisesRegex(HeadroomError, "^out/best.txt was not sent", added.result)
+            self.assertRaises(FileNotFoundError, executor.submit(Path("out/best.txt").read_text).result)
+            os.remove("out/best.txt")
+            self.assertEqual(executor.submit(glob.glob, "out/*.txt").result(), ["out/0.txt"])
+
+    def test_what_excludes_other_calls_on_one_machine_fails_on_two_workers(self) -> None:
+        def claim(text: str) -> None:
+            os.mkdir("run")
+            write("run/result", text)
+
+        def count() -> None:
+            with open("lock", "w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                write("counter", str(int(Path("counter").read_text()) + 1 if os.path.exists("counter") else 1))
+
+        write("marker", "")
+        with project() as first, project() as second:
+            # The second worker learns nothing of the first one's files, as if their calls ran at the same time.
+            with mock.patch.object(SharedFiles, "current_revision", return_value=Revision()):
+                second.submit(int).result()
+                for call in (functools.partial(claim, "1"), count, Path("marker").touch):
+                    first.submit(call).result()
+                second.submit(Path("marker").touch).result()
+                self.assertRaisesRegex(HeadroomError, "^run/result ", second.submit(claim, "2").result)
+                self.assertRaisesRegex(HeadroomError, "^counter ", second.submit(count).result)
+        self.assertEqual(files(), {"marker": "", "run/result": "1", "lock": "", "counter": "1"})
 
     def test_calls_that_append_to_one_file_at_the_same_time_lose_nothing(self) -> None:
         def append(_: int) -> None:

@@ -89,7 +89,7 @@ class SharedFiles(unittest.TestCase):
         self.caller = Path(shutil.copytree(self.project, base / "caller"))
         sent = {path.relative_to(self.caller): stamp_of(path.lstat()) for path in self.caller.rglob("*")}
         self.destination = Destination(self.caller, self.caller, sent)
-        self.destination.shared.watch_for_folders(".")
+        self.destination.shared.watch_for_new_paths(".")
 
     def receive(self, result: IO[bytes], context: str = "") -> None:
         result.seek(0)
@@ -144,7 +144,7 @@ class SharedFiles(unittest.TestCase):
         self.assertIn("log was not sent", str(self.destination.receive(result, time.time_ns())))
         worker.catch_up(self.destination.shared.current_revision())
         self.assertEqual(tree(worker.folder), tree(self.project) | {"edited": ("mine\n", 0)})
-        self.assertEqual(worker.catch_up_state.left_out, {"moved/"})
+        self.assertEqual(dict(worker.catch_up_state.left_out_log), {"moved": "moved/", "log": "log"})
         self.receive(worker.call("echo more >> edited"))
         self.assertEqual((self.caller / "edited").read_text(), "mine\nmore\n")
 

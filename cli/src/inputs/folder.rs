@@ -20,6 +20,11 @@ const NOT_REPORTED: [&str; 2] = [".git", "__pycache__"];
 /// Maximum number of paths in a note.
 const MAX_NAMED: usize = 8;
 
+/// Such as the copy of a replaced file, which Git's rules for that file no longer match.
+fn is_headrooms(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_bytes().starts_with(b".headroom-"))
+}
+
 /// The part of a folder that is sent. Sockets and the like stay here.
 #[derive(Debug)]
 pub(super) struct Folder {
@@ -45,7 +50,7 @@ impl Folder {
                 // Git also goes on if it cannot read that.
                 let _ = walk.current_dir(root).add_ignore(file);
             }
-            walk.filter_entry(|entry| entry.file_name() != ".git")
+            walk.filter_entry(|entry| entry.file_name() != ".git" && !is_headrooms(entry.path()))
         })?;
         // Git ignores no file that it tracks. Without Git or a repository there are none.
         let mut git = Command::new("git");
@@ -131,6 +136,7 @@ impl Folder {
         }
         left_out.retain(|path| {
             !NOT_REPORTED.iter().any(|name| path.ends_with(name))
+                && !is_headrooms(path)
                 && !is_uploaded(&self.name.join(path))
         });
         left_out.sort();

@@ -52,7 +52,10 @@ impl Overwriting<'_> {
 
 /// Makes a hidden folder for results that are in the way.
 pub(super) fn earlier_folder(root: &Path) -> io::Result<PathBuf> {
-    Ok(tempfile::Builder::new().prefix(".headroom-earlier-").tempdir_in(root)?.keep())
+    let folder = tempfile::Builder::new().prefix(".headroom-earlier-").tempdir_in(root)?.keep();
+    // Git's rules for those files do not match them here.
+    fs::write(folder.join(".gitignore"), "*\n")?;
+    Ok(folder)
 }
 
 fn changed_at(file: &fs::Metadata) -> SystemTime {

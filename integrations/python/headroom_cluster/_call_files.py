@@ -42,8 +42,8 @@ class CallFiles:
         self._writing_calls: set[int] = set()
 
     @property
-    def left_out(self) -> frozenset[str]:
-        return self._catch_up.left_out
+    def left_out_log(self) -> list[tuple[str, str | None]]:
+        return self._catch_up.left_out_log
 
     def prepare(self, call_id: int, shared_files: Json, dropped_outcomes: int) -> None:
         self._catch_up.apply(shared_files["revision"], shared_files["objects"])

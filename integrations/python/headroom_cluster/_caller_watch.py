@@ -32,13 +32,13 @@ class CallerWatch:
             self._renew(folder)
         return None
 
-    def subfolders(self, folder: str) -> list[str]:
-        with suppress(OSError), os.scandir(self._root / folder) as entries:
-            return [posixpath.join(folder, entry.name) for entry in entries if entry.is_dir(follow_symlinks=False)]
+    def entries(self, folder: str) -> list[str]:
+        with suppress(OSError):
+            return [posixpath.join(folder, name) for name in os.listdir(self._root / folder)]
         return []
 
-    def all_subfolders(self) -> list[str]:
-        return [it for folder in self.folders for it in self.subfolders(folder)]
+    def all_entries(self) -> list[str]:
+        return [it for folder in self.folders for it in self.entries(folder)]
 
     def _renew(self, folder: str) -> None:
         self._watch = self._watch or FolderWatch(str(self._root))

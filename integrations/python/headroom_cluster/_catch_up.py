@@ -3,6 +3,7 @@
 import io
 import os
 import shutil
+import stat
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -21,6 +22,8 @@ from ._file_changes import (
 from ._placeholders import Placeholders
 from ._sandbox import Sandbox
 
+ABSENT = (Action.REMOVE, Action.LEAVE_OUT)
+
 
 class CatchUp:
     """`download` returns the object with this URI."""
@@ -28,8 +31,9 @@ class CatchUp:
     def __init__(self, sandbox: Sandbox, download: Callable[[str], IO[bytes]]) -> None:
         self.revision = 0
         self.placeholders = Placeholders()
-        # The folders that the caller has filled since its first call, as `LeftOutFiles` names them.
-        self.left_out: frozenset[str] = frozenset()
+        # Each path that has become left out, with its name for `LeftOutFiles`, and with `None` when it no longer is.
+        self.left_out_log: list[tuple[str, str | None]] = []
+        self._left_out: dict[str, str | None] = {}
         self._sandbox = sandbox
         self._download = download
         self._applied_indexes: set[str] = set()
@@ -66,8 +70,8 @@ class CatchUp:
             for change in index.changes:
                 latest[change.path] = (change, contents_uri, offset)
                 offset += change.size_bytes
-        left_out = {path for path, (change, _, _) in latest.items() if change.action == Action.LEAVE_OUT}
-        self.left_out = self.left_out - {f"{path}/" for path in latest} | {f"{path}/" for path in left_out}
+        for change, _, _ in latest.values():
+            self._note_left_out(change)
         due = [it for _, it in sorted(latest.items()) if self._is_due(it[0])]
         with ExitStack() as stack:
             uris = {uri for change, uri, _ in due if change.size_bytes}
@@ -88,8 +92,16 @@ class CatchUp:
             paths = [(change, Path(change.path)) for change, _, _ in due]
             set_folder_times(it for it in paths if it[1].parent.is_dir() and not is_behind_link(it[1]))
 
+    def _note_left_out(self, change: Change) -> None:
+        name = None
+        if change.action == Action.LEAVE_OUT:
+            name = change.path + ("/" if stat.S_ISDIR(change.new_mode or 0) else "")
+        if name != self._left_out.get(change.path):
+            self._left_out[change.path] = name
+            self.left_out_log.append((change.path, name))
+
     def _is_due(self, change: Change) -> bool:
-        if change.action == Action.LEAVE_OUT or self._sandbox.has_newer_change(change.path, self._received[0]):
+        if self._sandbox.has_newer_change(change.path, self._received[0]):
             return False
         if change.path in self.placeholders and change.action != Action.WITHHOLD:
             return True
@@ -98,7 +110,7 @@ class CatchUp:
     def _put(self, change: Change, content: IO[bytes]) -> None:
         path = Path(change.path)
         self.placeholders.forget(change.path)
-        if change.action == Action.REMOVE or is_behind_link(path):
+        if change.action in ABSENT or is_behind_link(path):
             return
         if change.action == Action.WITHHOLD:
             self.placeholders.make(change)
@@ -125,7 +137,7 @@ def _clear_way(change: Change) -> None:
     if path.is_symlink() or path.is_file():
         if change.action != Action.WRITE or path.is_symlink() or not os.access(path, os.R_OK | os.W_OK):
             path.unlink()
-    elif path.is_dir() and change.action == Action.REMOVE:
+    elif path.is_dir() and change.action in ABSENT:
         shutil.rmtree(path / "__pycache__", ignore_errors=True)
         # It may have files that were sent, or that the caller has not received yet.
         with suppress(OSError):

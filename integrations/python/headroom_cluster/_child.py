@@ -45,7 +45,7 @@ class Child:
         self._orders = open(orders_in, "wb")
         self._answers = open(answers_out, "rb", buffering=0)
         self._on_output = on_output
-        self._left_out: frozenset[str] = frozenset()
+        self._told_left_out = 0
         self._selector = selectors.DefaultSelector()
         self._selector.register(self._answers, selectors.EVENT_READ)
         for name in ("stdout", "stderr"):
@@ -57,10 +57,11 @@ class Child:
         with suppress(BrokenPipeError):
             write_frame(self._orders, kind, data)
 
-    def tell_left_out(self, paths: frozenset[str]) -> None:
-        if paths != self._left_out:
-            self._left_out = paths
-            self.send(Kind.LEFT_OUT, json.dumps(sorted(paths)).encode())
+    def tell_left_out(self, log: list[tuple[str, str | None]]) -> None:
+        """Sends the entries that are new."""
+        if len(log) > self._told_left_out:
+            self.send(Kind.LEFT_OUT, json.dumps(dict(log[self._told_left_out :])).encode())
+            self._told_left_out = len(log)
 
     def receive(self, timeout_s: float) -> tuple[Kind, bytes | IO[bytes]] | None:
         """Copies output until a message comes. A large one is in a file. Raises `EOFError` if the process has died."""

@@ -9,7 +9,6 @@ import posixpath
 import re
 import shutil
 import stat
-import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -31,6 +30,7 @@ from ._file_changes import (
     write_file,
 )
 from ._file_versions import Versions, folder_lock, is_edit, note_version
+from ._own_files import make_own_folder
 from ._shared_files import SharedFiles
 
 MAX_NAMED_FILES = 5
@@ -208,7 +208,7 @@ class Destination:
         if not path.is_file() or self._versions.of(path, path.lstat()) or LIBRARY_FOLDER.search(change.path):
             return
         if self._earlier_folder is None:
-            self._earlier_folder = Path(tempfile.mkdtemp(prefix=".headroom-earlier-", dir=self.start_folder))
+            self._earlier_folder = make_own_folder("earlier", self.start_folder)
             warn(f"calls replace files that were not sent, such as {change.path}; yours are in {self._earlier_folder}")
         copy = self._earlier_folder / path.relative_to(self.root)
         copy.parent.mkdir(parents=True, exist_ok=True)
@@ -254,8 +254,8 @@ class Destination:
             return True
         is_edited = is_edit(version) and _changed_ns(status) > submitted_ns
         # Such as a marker, or an entry of a cache that two workers have filled.
-        is_new = change.old_version is None and (change.access == Access.REWRITTEN or not change.size_bytes)
-        may_be_equal = is_new or change.access == Access.REPLACED or self._is_attached
+        is_new = change.old_version is None and change.access == Access.REWRITTEN
+        may_be_equal = is_new or not change.size_bytes or change.access == Access.REPLACED or self._is_attached
         if may_be_equal and change.action == Action.WRITE and _has_content(path, status, change, content):
             return False
         # What a call removes, it has usually read, perhaps with compiled code.
@@ -285,7 +285,7 @@ class Destination:
         """Returns the folder that has the call's versions."""
         if change.action != Action.WRITE:
             return folder
-        folder = folder or Path(tempfile.mkdtemp(prefix=".headroom-conflict-", dir=self.start_folder))
+        folder = folder or make_own_folder("conflict", self.start_folder)
         steps = [step for step in Path(change.path).parts if step not in ("..", Path(change.path).anchor)]
         write_file(change, content, folder.joinpath(*steps))
         return folder

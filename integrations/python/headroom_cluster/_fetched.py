@@ -6,12 +6,12 @@ It deletes nothing: what is in the way moves to a hidden folder. If the record i
 import json
 import os
 import stat
-import tempfile
 from pathlib import Path
 
 from ._archive import writable
 from ._errors import warn
 from ._http import Json
+from ._own_files import make_own_folder
 from ._result_path import ResultPath, partial
 
 RECORD_FILE = ".headroom-fetched.json"
@@ -49,7 +49,7 @@ class FetchedFolder:
         if not os.path.lexists(source):
             return
         if self._earlier is None:
-            self._earlier = Path(tempfile.mkdtemp(prefix=".headroom-earlier-", dir=self._root))
+            self._earlier = make_own_folder("earlier", self._root)
         target = self._earlier / path
         # A result inside of this one has moved there already.
         while os.path.lexists(target):

@@ -12,13 +12,15 @@ import stat
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from types import FrameType
 from typing import Any
 
 from ._errors import HeadroomError
 from ._file_changes import LIBRARY_FOLDER, Access, Accesses
 
 PROGRAM_EVENTS = frozenset(("subprocess.Popen", "os.system", "os.posix_spawn", "os.fork"))
-EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename", "shutil.rmtree", *PROGRAM_EVENTS))
+LOCK_EVENTS = frozenset(("fcntl.flock", "fcntl.lockf"))
+EVENTS = frozenset(("open", "os.mkdir", "os.remove", "os.rename", "shutil.rmtree", *PROGRAM_EVENTS, *LOCK_EVENTS))
 # A further file counts as modified.
 MAX_NOTED_FILES = 200_000
 # Compiled code writes these, so no event shows that it never appends.
@@ -39,29 +41,31 @@ class FileAccesses:
         self._written: dict[str, Access] = {}
         self._removed: set[str] = set()
         self._has_started_program = False
+        self._has_locked = False
 
     def take(self) -> Accesses | None:
         """What may have been used since the last time."""
         sets = (self._seen, self._listed, self._missed, self._removed)
-        if not (any(sets) or self._written or self._has_started_program):
+        if not (any(sets) or self._written or self._has_started_program or self._has_locked):
             return None
         read = dict.fromkeys((name for name in list(self._seen) if "__pycache__" not in name), Access.READ)
         # A file that was written anew replaces the caller's anyway.
         removed = [name for name in list(self._removed) if not _is_file(self._prefix + name)]
         by_path = dict.fromkeys(self._listed, Access.LISTED) | read | self._written
         by_path |= dict.fromkeys(removed, Access.REMOVED)
-        accesses = Accesses(dict(by_path), self._has_started_program)
+        accesses = Accesses(dict(by_path), self._has_started_program, self._has_locked)
         for names in sets:
             names.clear()
         self._written = {}
         self._has_started_program = False
+        self._has_locked = False
         return accesses
 
     def note_listing(self, pattern: str) -> None:
         if (name := self._name_of(pattern)) and len(self._listed) < MAX_NOTED_FILES:
             self._listed.add(name)
 
-    def on_event(self, event: str, arguments: tuple[Any, ...]) -> None:
+    def on_event(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> None:
         if event == "open":
             path, _, flags = arguments
             if not flags & (os.O_WRONLY | os.O_RDWR):
@@ -73,8 +77,11 @@ class FileAccesses:
         elif event == "os.rename":
             self._note_read(arguments[0])
             self._note_write(arguments[1], is_whole=True)
+        elif event in LOCK_EVENTS:
+            self._has_locked = True
         elif event == "os.mkdir":
-            self._check_writable(arguments[0])
+            # `os.makedirs` and `Path.mkdir` have this parameter.
+            self._note_new_folder(arguments[0], may_exist=bool(caller and caller.f_locals.get("exist_ok")))
         elif event == "shutil.rmtree":
             self._note_removal(arguments[0])
         elif arguments[1] in (None, -1):
@@ -103,6 +110,17 @@ class FileAccesses:
     def _note_read(self, path: object) -> None:
         if (name := self._name_of(path)) and len(self._seen) < MAX_NOTED_FILES:
             self._seen.add(name)
+
+    def _note_new_folder(self, path: object, *, may_exist: bool) -> None:
+        """Of several processes, only one can make a folder that must not exist, and so claim it."""
+        name = self._check_writable(path)
+        if not name or may_exist or "\0" in name or len(self._missed) >= MAX_NOTED_FILES:
+            return
+        folder = pathlib.PurePosixPath(name)
+        if self._removed.isdisjoint(map(str, (folder, *folder.parents))) and not os.access(
+            self._prefix + name, os.F_OK
+        ):
+            self._missed.add(name)
 
     def _note_removal(self, path: object) -> None:
         """The sandbox shows what becomes of a file that it has."""

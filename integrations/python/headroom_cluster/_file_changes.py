@@ -17,8 +17,6 @@ from ._frames import Kind, read_exactly, read_header, write_frame
 COPY_BYTES = 1 << 20
 # The version of a file that a worker has got with the project.
 SENT_VERSION = "sent"
-# What has such a name is no file of the user.
-OWN_PREFIX = ".headroom-"
 # These libraries keep logs or a cache there, which are made for processes that do not know of each other.
 LIBRARY_FOLDER = re.compile(r"(^|/)(catboost_info|joblib|lightning_logs)(/|$)")
 # The caller passes on so many bytes of the calls' files, and the second amount once a call has lacked one.
@@ -42,7 +40,7 @@ class Action(enum.IntEnum):
     WITHHOLD = 6
     """The caller has a version of the file that it does not pass on."""
     LEAVE_OUT = 7
-    """The caller has made this folder, and has files of its own in it."""
+    """The caller has made this file, or this folder with files, which no worker gets."""
     SET_FOLDER_MODE = 8
 
 
@@ -69,6 +67,7 @@ class Accesses:
 
     by_path: dict[str, int] = field(default_factory=dict)
     has_started_program: bool = False
+    has_locked: bool = False
 
     def paths(self, access: Access) -> list[str]:
         return [path for path, it in self.by_path.items() if it == access]

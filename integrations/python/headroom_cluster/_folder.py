@@ -10,6 +10,7 @@ from typing import IO
 
 from ._errors import HeadroomError
 from ._gitignore import IgnoreRules, tracked_despite_rules
+from ._own_files import OWN_PREFIX
 
 MAX_INPUT_BYTES = 16 << 30
 # Nobody misses these.
@@ -42,7 +43,7 @@ class Folder:
         for path in [Path(), *self._paths]:
             source = self._root / path
             if source.is_dir() and not source.is_symlink():
-                children.update(path / name for name in os.listdir(source) if name not in NOT_REPORTED)
+                children.update(path / name for name in os.listdir(source) if is_reported(name))
         return sorted(children - self._paths)
 
     def links_out(self) -> list[Path]:
@@ -96,6 +97,11 @@ class Folder:
         return target
 
 
+def is_reported(name: str) -> bool:
+    """Whether a user would miss what has this name."""
+    return name not in NOT_REPORTED and not name.startswith(OWN_PREFIX)
+
+
 def name_of(root: Path, path: Path) -> str:
     """That of a folder ends with a slash."""
     return path.as_posix() + ("/" if (root / path).is_dir() else "")
@@ -115,7 +121,7 @@ def _walk(folder: Path, rules: IgnoreRules | None) -> Iterator[Path]:
         rules = rules.enter(folder)
     for path in folder.iterdir():
         is_folder = path.is_dir() and not path.is_symlink()
-        if rules and (path.name == ".git" or rules.ignores(path, is_folder)):
+        if rules and (path.name == ".git" or path.name.startswith(OWN_PREFIX) or rules.ignores(path, is_folder)):
             continue
         # This client also runs on macOS and Windows, whose virtual environments work on no node.
         if rules and is_folder and (path / "pyvenv.cfg").exists():

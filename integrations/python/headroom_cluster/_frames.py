@@ -21,7 +21,7 @@ class Kind(enum.IntEnum):
     HAS_CHILDREN = 9
     # A result that goes to the caller begins with this, if the call has changed files.
     FILES = 10
-    # It comes before a call, if the caller has made further folders that the worker lacks.
+    # It comes before a call, if the caller has made further files that the worker lacks.
     LEFT_OUT = 11
 
 

@@ -9,7 +9,7 @@ import fnmatch
 import glob
 import os
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
@@ -47,18 +47,17 @@ class LeftOutFiles:
         # What the last glob looks for in each folder that it lists.
         self._glob_names = "*"
         self._sandbox = sandbox
-        self._first_paths = list(paths)
-        self.set_later_paths([])
-
-    def set_later_paths(self, paths: list[str]) -> None:
-        """Those that the caller has made since its first call."""
         self._root = _Node()
-        for path in (*self._first_paths, *paths):
+        self.update({path: path for path in paths})
+
+    def update(self, names: Mapping[str, str | None]) -> None:
+        """For each path, its name as in `paths`. `None`: it is no longer left out."""
+        for path, name in names.items():
             node = self._root
-            for name in PurePosixPath(self._sandbox, path).parts[1:]:
-                node = node.children.setdefault(name, _Node())
-            node.is_left_out = True
-            node.is_folder = path.endswith("/")
+            for step in PurePosixPath(self._sandbox, path).parts[1:]:
+                node = node.children.setdefault(step, _Node())
+            node.is_left_out = name is not None
+            node.is_folder = name is None or name.endswith("/")
 
     def check(self, event: str, arguments: tuple[Any, ...], caller: FrameType | None) -> str | None:
         """Returns the folder that the call lists, with a pattern for the names that it looks for."""
@@ -91,7 +90,7 @@ class LeftOutFiles:
             for name in folder.parts[1:]:
                 node = node.children.get(name, _Node())
                 if node.is_left_out and node.is_folder:
-                    os.makedirs(folder)
+                    os.makedirs(folder, exist_ok=True)
                     return
 
     def _check_sent(self, folder: str, search: "_Search") -> None:

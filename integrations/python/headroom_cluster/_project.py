@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from ._folder import NOT_REPORTED, Folder, name_of
+from ._folder import Folder, is_reported, name_of
 
 REQUIREMENTS = ("uv.lock", "requirements.txt")
 
@@ -39,7 +39,7 @@ def unsent_paths(directory: Path | None, left_out: Iterable[Path]) -> list[str]:
     if directory is None:
         try:
             directory = Path.cwd().resolve()
-            left_out = [Path(name) for name in sorted(os.listdir(directory)) if name not in NOT_REPORTED]
+            left_out = [Path(name) for name in sorted(os.listdir(directory)) if is_reported(name)]
         except OSError:
             # The caller would find nothing there either.
             return []

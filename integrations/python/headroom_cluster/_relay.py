@@ -324,7 +324,7 @@ class Relay:
             if self._files.needs_new_sandbox:
                 return None
             self._child = self._child or Child(self._command, self._say)
-            self._child.tell_left_out(self._files.left_out)
+            self._child.tell_left_out(self._files.left_out_log)
             return self._follow_call(self._child, call, limit_s, base64.b64decode(data))
         except Refusal as refusal:
             self._abandon_call()

@@ -63,7 +63,7 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
     while True:
         kind, data = read()
         if kind == Kind.LEFT_OUT:
-            left_out.set_later_paths(json.loads(data))
+            left_out.update(json.loads(data))
             continue
         sys.argv = [""]
         for descriptor, name in ((1, "stdout"), (2, "stderr")):
@@ -73,7 +73,7 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
         try:
             os.chdir(folder)
         except FileNotFoundError:
-            os.makedirs(folder)
+            os.makedirs(folder, exist_ok=True)
             os.chdir(folder)
         result = io.BytesIO()
         kind = _call(data, result)
@@ -107,7 +107,7 @@ def _audit(left_out: LeftOutFiles, accesses: FileAccesses) -> None:
         if event not in events:
             return
         if event not in _left_out.EVENTS:
-            accesses.on_event(event, arguments)
+            accesses.on_event(event, arguments, sys._getframe().f_back)
             if event == "os.mkdir" or event == "open" and arguments[2] & os.O_CREAT:
                 left_out.make_parent(arguments[0])
         elif listing := left_out.check(event, arguments, sys._getframe().f_back):

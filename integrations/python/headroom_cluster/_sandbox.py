@@ -19,7 +19,6 @@ from typing import IO
 from ._errors import HeadroomError
 from ._file_access import ALWAYS_WRITTEN_WHOLE
 from ._file_changes import (
-    OWN_PREFIX,
     SENT_VERSION,
     Access,
     Accesses,
@@ -33,10 +32,12 @@ from ._file_changes import (
     stamp_of,
 )
 from ._inotify import FolderWatch
+from ._own_files import OWN_PREFIX
 from ._pickling import MAX_INLINE_BYTES
 
 MAX_CHANGED_BYTES = 1 << 30
 MAX_CHANGED_FILES = 100_000
+MAX_COUNTER_BYTES = 32
 # The times of files come from a clock that advances in steps of at most this length.
 FILE_CLOCK_STEP_S = 0.01
 CLOCK_REALTIME_COARSE = 5
@@ -285,6 +286,9 @@ def with_access(change: Change, accesses: Accesses) -> Change:
     elif access in (Access.READ, Access.LISTED, Access.REMOVED):
         # Such as a checkpoint from which the call would have gone on.
         access = Access.REWRITTEN if is_whole else Access.MODIFIED
+    if access == Access.REWRITTEN and accesses.has_locked and change.size_bytes <= MAX_COUNTER_BYTES:
+        # Two workers would both count to 1, and their equal files would pass for a cache.
+        access = Access.MODIFIED
     return replace(change, access=access)
 
 

@@ -22,7 +22,6 @@ from ._file_changes import (
     COPY_BYTES,
     MAX_SHARED_BYTES,
     MAX_UNASKED_BYTES,
-    OWN_PREFIX,
     Action,
     Change,
     Index,
@@ -33,7 +32,7 @@ from ._file_changes import (
     stamp_of,
 )
 from ._file_versions import Versions, folder_lock, is_edit, note_edit
-from ._folder import NOT_REPORTED
+from ._folder import is_reported
 from ._path_table import PathTable
 from ._spool import Spool, SpooledObject
 
@@ -41,7 +40,7 @@ from ._spool import Spool, SpooledObject
 MAX_FILES = 200_000
 # What a file weighs besides its content.
 ENTRY_BYTES = 256
-# The caller's new folders are found in so many of its folders, those near the top first.
+# The caller's new paths are found in so many of its folders, those near the top first.
 MAX_WATCHED_FOLDERS = 2_000
 
 
@@ -49,8 +48,8 @@ class _Origin(enum.Enum):
     CALL = enum.auto()
     EMPTY_FOLDER = enum.auto()
     """The caller has made it."""
-    FILLED_FOLDER = enum.auto()
-    """The caller has made it, and has files in it that no worker gets."""
+    LEFT_OUT = enum.auto()
+    """The caller has made this file, or this folder with files, which no worker gets."""
 
 
 @dataclass
@@ -101,41 +100,41 @@ class SharedFiles:
         self._new_paths: set[str] = set()
         self._new_workers: set[str] = set()
         self._watch = CallerWatch(versions.root)
-        # Those that each worker starts with. Empty: new folders are not looked for.
-        self._known_folders: set[str] = set()
+        # Those that each worker starts with. Empty: new paths are not looked for.
+        self._sent_paths: set[str] = set()
         # The last change of a file that was sent, whose old content a program would read without an error.
         self._last_of_sent: str | None = None
 
-    def watch_for_folders(self, start_folder: str) -> None:
-        """From now on, the workers also learn of the folders that the caller makes, since calls may write there."""
+    def watch_for_new_paths(self, start_folder: str) -> None:
+        """From now on, the workers also learn what the caller adds: calls may write to its folders, or search them."""
         self._watch.add("" if start_folder == "." else start_folder)
-        self._known_folders = set(self._watch.folders)
-        self._note_folders(self._watch.all_subfolders(), is_first=True)
+        self._sent_paths = set(self._watch.folders)
+        self._note_new_paths(self._watch.all_entries(), is_first=True)
 
-    def _note_folders(self, paths: Iterable[str], *, is_first: bool = False) -> None:
+    def _note_new_paths(self, paths: Iterable[str], *, is_first: bool = False) -> None:
         waiting = deque(paths)
         while waiting:
             path = waiting.popleft()
-            source = self._versions.root / path
             known = self._files.values.get(path)
-            if path in self._known_folders or known and known.source and known.origin != _Origin.FILLED_FOLDER:
+            if path in self._sent_paths or known and known.source and known.origin != _Origin.LEFT_OUT:
                 continue
-            if not _is_users_folder(source):
-                continue
+            source = self._versions.root / path
             if self._versions.was_sent(source):
-                self._known_folders.add(path)
+                self._sent_paths.add(path)
+            elif not _is_users(source):
+                continue
             elif not _has_files(source):
-                self._note_folder(path, _Origin.EMPTY_FOLDER)
+                self._note_new_path(path, _Origin.EMPTY_FOLDER)
             else:
                 # The workers start with a list of those that were there at the first call.
                 if not is_first and not (known and known.source):
-                    self._note_folder(path, _Origin.FILLED_FOLDER)
+                    self._note_new_path(path, _Origin.LEFT_OUT)
                 continue
-            if len(self._watch.folders) < MAX_WATCHED_FOLDERS:
+            if len(self._watch.folders) < MAX_WATCHED_FOLDERS and source.is_dir() and not source.is_symlink():
                 self._watch.add(path)
-                waiting += self._watch.subfolders(path)
+                waiting += self._watch.entries(path)
 
-    def _note_folder(self, path: str, origin: _Origin) -> None:
+    def _note_new_path(self, path: str, origin: _Origin) -> None:
         if file := self._renew(path, origin):
             file.source = self._versions.root / path
 
@@ -228,10 +227,10 @@ class SharedFiles:
         files = self._files.values
         changed = self._watch.take_changed()
         for path in files if changed is None else filter(files.__contains__, changed):
-            if files[path].stamp != _stamp(_status(files[path].source)):
+            if files[path].stamp != _stamp(_status(files[path].source), files[path].origin):
                 self._new_paths.add(path)
-        if self._known_folders:
-            self._note_folders(self._watch.all_subfolders() if changed is None else changed)
+        if self._sent_paths:
+            self._note_new_paths(self._watch.all_entries() if changed is None else changed)
 
     def _add_segment(self) -> None:
         number = self._revision.number + 1
@@ -260,7 +259,7 @@ class SharedFiles:
             self._watch.add(folder)
         files = [self._files.values[path] for path in paths]
         self._shared_bytes -= sum(file.shared_bytes for file in files)
-        sizes = [(status.st_size if (status := _status(file.source)) and _is_file(status) else 0) for file in files]
+        sizes = list(map(_content_bytes, files))
         for size_bytes, file in sorted(zip(sizes, files, strict=True), key=lambda it: it[0]):
             file.revision = file.revision or revision
             file.is_withheld = self._shared_bytes + size_bytes > self._max_bytes
@@ -275,18 +274,14 @@ class SharedFiles:
     def _pack(self, path: str, contents: IO[bytes]) -> Change:
         file = self._files.values[path]
         status = _status(file.source)
-        file.stamp = _stamp(status)
+        file.stamp = _stamp(status, file.origin)
         absent = Change(path, Action.REMOVE)
         if file.source is None or status is None:
             return absent
-        if stat.S_ISDIR(status.st_mode):
-            return Change(
-                path,
-                Action.LEAVE_OUT if file.origin == _Origin.FILLED_FOLDER else Action.MAKE_FOLDER,
-                modified_ns=status.st_mtime_ns,
-            )
+        if stat.S_ISDIR(status.st_mode) and file.origin != _Origin.LEFT_OUT:
+            return Change(path, Action.MAKE_FOLDER, modified_ns=status.st_mtime_ns)
         if file.origin != _Origin.CALL:
-            return absent
+            return Change(path, Action.LEAVE_OUT, new_mode=status.st_mode)
         version = self._versions.of(file.source, status)
         # The caller may have put a secret there.
         if is_edit(version) and "/." in f"/{path}" and not self._versions.was_sent(file.source):
@@ -329,16 +324,19 @@ def _status(source: Path | None) -> os.stat_result | None:
     return None
 
 
-def _is_users_folder(path: Path) -> bool:
-    if path.name in NOT_REPORTED or path.name.startswith(OWN_PREFIX):
-        return False
-    status = _status(path)
-    return status is not None and stat.S_ISDIR(status.st_mode) and not os.path.exists(path / "pyvenv.cfg")
+def _content_bytes(file: _File) -> int:
+    status = _status(file.source) if file.origin == _Origin.CALL else None
+    return status.st_size if status and _is_file(status) else 0
 
 
-def _has_files(folder: Path) -> bool:
-    with suppress(OSError), os.scandir(folder) as entries:
-        return any(not it.is_dir(follow_symlinks=False) or _has_files(Path(it.path)) for it in entries)
+def _is_users(path: Path) -> bool:
+    return is_reported(path.name) and _status(path) is not None and not os.path.exists(path / "pyvenv.cfg")
+
+
+def _has_files(path: Path) -> bool:
+    """Or is one, or a link."""
+    with suppress(OSError), os.scandir(path) as entries:
+        return path.is_symlink() or any(_has_files(Path(it.path)) for it in entries)
     return True
 
 
@@ -346,8 +344,10 @@ def _is_file(status: os.stat_result) -> bool:
     return stat.S_ISREG(status.st_mode)
 
 
-def _stamp(status: os.stat_result | None) -> Stamp | None:
+def _stamp(status: os.stat_result | None, origin: _Origin) -> Stamp | None:
     if status is None:
         return None
-    # A folder's times change with its files.
-    return (0, 0, 0, 0) if stat.S_ISDIR(status.st_mode) else stamp_of(status)
+    # A folder's times change with its files, and of the caller's own file only its existence counts.
+    if stat.S_ISDIR(status.st_mode) or origin != _Origin.CALL:
+        return stat.S_IFMT(status.st_mode), 0, 0, 0
+    return stamp_of(status)

@@ -95,7 +95,7 @@ class Workers:
             if self.earlier_files:
                 destination.shared.inherit(self.earlier_files)
             if self.inputs.directory or not holds_home(root):
-                destination.shared.watch_for_folders(self._folder)
+                destination.shared.watch_for_new_paths(self._folder)
         self.earlier_files = None
         return destination
 

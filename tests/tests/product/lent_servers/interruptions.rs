@@ -379,4 +379,11 @@ fn a_foreground_run_keeps_a_replaced_file_that_its_task_has_not_seen() {
     ann.out("mkdir project; cd project; echo '*.log' > .gitignore; echo old | tee out.log sent");
     ann.out("cd project; headroom run --dir . -o out.log -o sent sh -c 'echo new | tee -a out.log sent'");
     assert_eq!(ann.out("cd project; cat .headroom-earlier-*/* out.log sent"), "old\nnew\nold\nnew");
+    // Neither Git nor a node gets the copy.
+    assert_eq!(
+        ann.out("cd project; git init -q; git ls-files --others --exclude-standard"),
+        ".gitignore\nsent"
+    );
+    let listed = "cd project; rm .headroom-earlier-*/.gitignore; echo /out.log > .gitignore; headroom run --dir . find -name out.log";
+    assert_eq!(ann.out(listed), "");
 }

@@ -16,7 +16,10 @@ fn old_and_partial_files_are_no_results() {
     for _ in 0..2 {
         ann.fails("headroom job fetch s", "s-2");
         assert_eq!(ann.out("echo s/*/*/*"), "s/1/out/new s/2/out.partial/new");
-        assert_eq!(ann.out("find s/.headroom-earlier* -type f | xargs cat | xargs"), "old old old");
+        assert_eq!(
+            ann.out("find s/.headroom-earlier*/* -type f | xargs cat | xargs"),
+            "old old old"
+        );
     }
     ann.fails(
         "echo good > model; headroom run -o model sh -c ': > model; exit 1'",
