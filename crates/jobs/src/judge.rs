@@ -19,6 +19,8 @@ pub(crate) struct Findings {
     pub(crate) was_frozen: bool,
     /// It is a rank of a gang that goes on, so its job kills it only when another rank has not succeeded.
     pub(crate) has_peers: bool,
+    /// Its job still wants it, and kills such a task only to leave a drained node.
+    pub(crate) is_killed_only_for_drain: bool,
     pub(crate) memory: MemoryBound,
     /// A node is left that has not failed to start the task.
     pub(crate) has_untried_node: bool,
@@ -90,6 +92,9 @@ fn of_cluster(attempt: &Attempt, findings: Findings) -> Option<Verdict> {
         // The other rank has waited for this one in vain.
         (_, Reason::KilledByFramework) if findings.has_peers && findings.was_frozen => {
             Interruption::Paused
+        }
+        (_, Reason::KilledByFramework) if findings.is_killed_only_for_drain => {
+            Interruption::Drained
         }
         (_, Reason::KilledByFramework | Reason::FrameworkRemoved) => {
             return Some(Verdict::Cancelled(Cancellation::StoppedByJob));

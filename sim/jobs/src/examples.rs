@@ -1,6 +1,7 @@
 //! Single cases that need simulated time, or more data than a test of the programs should write.
 
 mod deploy_policy;
+mod drained_service;
 mod lost_results;
 mod names;
 mod owners_kill;

@@ -28,7 +28,7 @@ pub(super) fn is_at_risk(task: &TaskRecord, kind: JobKind) -> bool {
     !is_recurring(kind) && unstored_success(task).is_some()
 }
 
-/// Waits for those of these tasks that run again. Returns whether any has done so.
+/// Waits for those of these tasks that run again. Returns whether any has done so, or has had its results stored.
 pub(super) async fn await_repeats(
     client: &Client,
     job: &JobRecord,
@@ -56,7 +56,8 @@ pub(super) async fn await_repeats(
                 has_repeated = true;
             } else if current.state() != JobState::Succeeded {
                 break;
-            } else if last_start_id != unstored_success(task) {
+            } else if last_start_id != unstored_success(task) || unstored_success(current).is_none()
+            {
                 has_repeated = true;
                 break;
             } else if Instant::now() >= decided_at {

@@ -43,6 +43,7 @@ pub(super) fn judge_current(
         memory,
         was_frozen: frozen_ms(attempt) >= min_pause_ms && !job.spec().task(position).no_requeue,
         has_peers: job.spec().gang.is_some() && is_wanted,
+        is_killed_only_for_drain: is_wanted && job.spec().hands_over(),
         was_starved: was_starved(job, attempt),
         has_untried_node: attempt.reason == Reason::LaunchFailed
             && job.tasks.get(position).unstartable_on.len() + 1 < MAX_UNSTARTABLE_ON
