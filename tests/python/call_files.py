@@ -340,6 +340,40 @@ class CallFiles(unittest.TestCase):
                 self.assertRaisesRegex(HeadroomError, "^counter ", second.submit(count).result)
         self.assertEqual(files(), {"marker": "", "run/result": "1", "lock": "", "counter": "1"})
 
+    def test_the_calls_of_a_sole_worker_keep_their_order_when_one_runs_again(self) -> None:
+        def read(*, writes: bool) -> str:
+            if writes:
+                write("log", "x", "a")
+            return Path("model").read_text()[0]
+
+        # A worker whose call has written a file starts again, and its successor knows of no order.
+        for writes in (False, True):
+            with mock.patch("headroom_cluster._shared_files.MAX_UNASKED_BYTES", 1000), Executor(1) as executor:
+                executor.submit(write, "model", "a" * 5000).result()
+                restart_worker(executor)
+                futures = [executor.submit(read, writes=writes), executor.submit(write, "model", "b")]
+                futures += [executor.submit(read, writes=writes)]
+                self.assertEqual([it.result() for it in futures], ["a", "b", "b"])
+        self.assertEqual(files(), {"model": "b", "log": "xx"})
+
+    def test_a_call_sees_that_its_caller_has_a_folder(self) -> None:
+        def clear() -> None:
+            if os.path.exists("out"):
+                shutil.rmtree("out")
+
+        def add(name: str) -> None:
+            if not Path(name).parent.is_dir():
+                Path(name).parent.mkdir()
+            Path(name).write_text("new")
+
+        write("out/old", "")
+        with Executor(1) as executor:
+            self.assertRaisesRegex(HeadroomError, "^out/old was not sent", executor.submit(clear).result)
+            executor.submit(add, "out/new").result()
+            os.symlink("out", "latest")
+            executor.submit(Path("latest/linked").write_text, "new").result()
+        self.assertEqual(files(), {"out/old": "", "out/new": "new", "out/linked": "new"})
+
     def test_calls_that_append_to_one_file_at_the_same_time_lose_nothing(self) -> None:
         def append(_: int) -> None:
             write("log", "x", "a")

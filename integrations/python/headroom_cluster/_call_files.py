@@ -38,6 +38,8 @@ class CallFiles:
         self._is_sole_worker = settings["is_sole_worker"]
         self._find_mapped_files = find_mapped_files
         self._mapped_files: set[str] = set()
+        # The calls of a sole worker keep their order, so none runs until one that has lacked files can.
+        self._awaits_files = False
         # The calls whose changes the sandbox has.
         self._writing_calls: set[int] = set()
 
@@ -47,6 +49,8 @@ class CallFiles:
 
     def prepare(self, call_id: int, shared_files: Json, dropped_outcomes: int) -> None:
         self._catch_up.apply(shared_files["revision"], shared_files["objects"])
+        if self._awaits_files and not self._catch_up.is_at_limit:
+            raise Refusal(Manifest([], lacks_files=True))
         # A call whose result was lost would find its own files.
         if call_id in self._writing_calls or self._catch_up.may_have_dropped_files(dropped_outcomes):
             self.needs_new_sandbox = True
@@ -54,7 +58,7 @@ class CallFiles:
     def check_reads(self) -> None:
         """Raises `Refusal` as soon as the running call has read a placeholder."""
         if path := self._catch_up.placeholders.first_read():
-            raise Refusal(self._catch_up.refusal_for(path))
+            raise self._refusal_for(path)
 
     def abandon(self) -> None:
         """For a call whose processes were killed."""
@@ -79,7 +83,7 @@ class CallFiles:
                 )
             if used := self._catch_up.placeholders.used_by(changes):
                 self.needs_new_sandbox = bool(changes)
-                raise Refusal(self._catch_up.refusal_for(used))
+                raise self._refusal_for(used)
             if changes:
                 self._writing_calls.add(call_id)
                 # The queue drops the outcome of a call that it retries.
@@ -92,6 +96,10 @@ class CallFiles:
             problem = str(error)
         self.needs_new_sandbox = True
         raise Refusal(Manifest([], problem))
+
+    def _refusal_for(self, placeholder: str) -> Refusal:
+        self._awaits_files = self._is_sole_worker
+        return Refusal(self._catch_up.refusal_for(placeholder))
 
     def _take_changes(self, accesses: Accesses) -> list[Change]:
         mapped_before = self._mapped_files

@@ -75,7 +75,10 @@ class _Batch:
 
 
 class Calls:
-    def __init__(self, start_job: Callable[[], Job], destination: Destination, *, prints_output: bool) -> None:
+    def __init__(
+        self, start_job: Callable[[], Job], destination: Destination, *, prints_output: bool, has_one_worker: bool
+    ) -> None:
+        self._has_one_worker = has_one_worker
         self._start_job = start_job
         self._destination = destination
         self._prints_output = prints_output
@@ -392,15 +395,22 @@ class Calls:
     def _receive(self, outcome: Json) -> None:
         if call := self._open.get(outcome["id"]):
             try:
-                self._deliver(call.id, *self._reader.load(outcome, call.subject, call.submitted_ns))
+                self._deliver(
+                    call.id, *self._reader.load(outcome, call.subject, call.submitted_ns, self._is_early(call))
+                )
             except QueueReplaced:
                 # The call stays open, and so is submitted again.
                 pass
-            except ObjectLost as error:
-                self._dropped_outcomes += 1
+            except (ObjectLost, FilesLacked) as error:
+                # A sole worker has gone on with later calls, whose files the repeated one must not find.
+                if isinstance(error, ObjectLost) or self._has_one_worker:
+                    self._dropped_outcomes += 1
                 self._repeat(call, error)
-            except FilesLacked as error:
-                self._repeat(call, error)
+
+    def _is_early(self, call: Call) -> bool:
+        with self._changed:
+            first = next(iter(self._open.values()), call)
+        return first is not call and first.repeats > 0
 
     def _repeat(self, call: Call, error: HeadroomError) -> None:
         if call.repeats == MAX_REPEATS:

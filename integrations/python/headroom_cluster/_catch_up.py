@@ -39,7 +39,7 @@ class CatchUp:
         self._applied_indexes: set[str] = set()
         self._received = (0, 0)
         self._dropped_outcomes = 0
-        self._is_at_limit = False
+        self.is_at_limit = False
 
     def apply(self, revision: int, uris: list[str]) -> None:
         """It comes before each call."""
@@ -65,7 +65,7 @@ class CatchUp:
         latest: dict[str, tuple[Change, str, int]] = {}
         for index, contents_uri in segments:
             self._received = index.received.get(self._sandbox.worker, self._received)
-            self._is_at_limit = index.is_at_limit
+            self.is_at_limit = index.is_at_limit
             offset = 0
             for change in index.changes:
                 latest[change.path] = (change, contents_uri, offset)
@@ -122,7 +122,7 @@ class CatchUp:
 
     def refusal_for(self, placeholder: str) -> Manifest:
         """For a call that has needed the file."""
-        if not self._is_at_limit:
+        if not self.is_at_limit:
             return Manifest([], lacks_files=True)
         return Manifest(
             [],

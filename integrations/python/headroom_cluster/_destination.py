@@ -60,14 +60,14 @@ class Destination:
         # The sole worker has changed files, which its successor would need for the calls that are queued.
         self.has_files_for_queued_calls = False
 
-    def receive(self, result: IO[bytes], submitted_ns: int) -> HeadroomError | None:
-        """Leaves `result` at the call's values. Raises `FilesLacked`."""
+    def receive(self, result: IO[bytes], submitted_ns: int, *, is_early: bool = False) -> HeadroomError | None:
+        """Leaves `result` at the call's values. Raises `FilesLacked`. `is_early`: an earlier call has to run again."""
         manifest = Manifest.read(result)
         if manifest is None:
             return None
         kept: Path | None = None
         with folder_lock:
-            self._check_lacked_files(manifest)
+            self._check_lacked_files(manifest, is_early=is_early)
             changes = self._renumbered(manifest.changes)
             contents_offset = result.tell()
             problems = [manifest.problem] if manifest.problem else []
@@ -104,7 +104,7 @@ class Destination:
             problems.append(f"what the call has written is in {kept}")
         return HeadroomError("\n".join(problems)) if problems else None
 
-    def _check_lacked_files(self, manifest: Manifest) -> None:
+    def _check_lacked_files(self, manifest: Manifest, *, is_early: bool) -> None:
         """Until a change is applied, it counts as refused."""
         if manifest.lacks_files:
             self.shared.stop_withholding()
@@ -119,6 +119,8 @@ class Destination:
             self.has_files_for_queued_calls = reads is not None
         for change in manifest.changes:
             self.shared.note_refusal(self._in_sandbox(change.path), manifest.worker)
+        if reads and is_early:
+            raise FilesLacked("the call has used files before an earlier call that had to run again")
         if lacked:
             raise FilesLacked(f"the call has used another version of {lacked} than the calls before it have left here")
 

@@ -182,7 +182,12 @@ class Executor(concurrent.futures.Executor):
         with self._lock:
             self._check_open()
             while not (self._calls and self._calls.add(calls)):
-                self._calls = Calls(self._workers.start, self._workers.destination, prints_output=self._prints_output)
+                self._calls = Calls(
+                    self._workers.start,
+                    self._workers.destination,
+                    prints_output=self._prints_output,
+                    has_one_worker=self._workers.count == 1,
+                )
                 _unclosed[self._calls] = os.getpid()
                 weakref.finalize(self, self._calls.close).atexit = False
             return self._calls

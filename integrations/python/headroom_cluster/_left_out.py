@@ -80,6 +80,13 @@ class LeftOutFiles:
             return os.path.join(folder, "*")
         return os.path.join(folder, self._glob_names) if lister == _Lister.GLOB else None
 
+    def has_folder(self, name: str) -> bool:
+        """Whether the caller has this folder of the sandbox. Hidden ones belong to tools, which do without them."""
+        node = self._root
+        for step in PurePosixPath(self._sandbox, name).parts[1:]:
+            node = node.children.get(step, _Node())
+        return node.is_left_out and node.is_folder and "/." not in f"/{name}"
+
     def make_parent(self, path: Any) -> None:  # noqa: ANN401
         """For what a call creates in a folder that its caller has."""
         with suppress(OSError, TypeError, ValueError):

@@ -93,7 +93,7 @@ class Reader:
     def cancellation(self) -> JobFailed:
         return JobFailed(CANCELLED, f"{self.job.name} was cancelled")
 
-    def load(self, outcome: Json, subject: str, submitted_ns: int) -> tuple[Outcome, int]:
+    def load(self, outcome: Json, subject: str, submitted_ns: int, is_early: bool = False) -> tuple[Outcome, int]:
         """Also writes the call's files, and returns its size.
 
         `subject` names the call. Other errors than the two above and `FilesLacked` are of this machine.
@@ -105,7 +105,9 @@ class Reader:
                 raise ObjectLost(f"the store has lost an argument or a file of {subject}")
             return ([], self._failure(outcome["failure"], subject)), 0
         if not outcome.get("objects"):
-            return self._unpack(io.BytesIO(base64.b64decode(outcome["data"])), submitted_ns), len(outcome["data"])
+            return self._unpack(io.BytesIO(base64.b64decode(outcome["data"])), submitted_ns, is_early), len(
+                outcome["data"]
+            )
         with tempfile.TemporaryFile() as file:
             query = {"uri": outcome["objects"][0]}
             try:
@@ -121,10 +123,10 @@ class Reader:
                 return ([], HeadroomError(f"the result of {subject} is lost: {error}")), 0
             size = file.tell()
             file.seek(0)
-            return self._unpack(file, submitted_ns), size
+            return self._unpack(file, submitted_ns, is_early), size
 
-    def _unpack(self, file: IO[bytes], submitted_ns: int) -> Outcome:
-        problem = self._destination.receive(file, submitted_ns)
+    def _unpack(self, file: IO[bytes], submitted_ns: int, is_early: bool) -> Outcome:
+        problem = self._destination.receive(file, submitted_ns, is_early=is_early)
         values, error = _unpickle(file)
         if problem is None:
             return values, error

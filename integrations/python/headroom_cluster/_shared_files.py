@@ -281,7 +281,7 @@ class SharedFiles:
         if stat.S_ISDIR(status.st_mode) and file.origin != _Origin.LEFT_OUT:
             return Change(path, Action.MAKE_FOLDER, modified_ns=status.st_mtime_ns)
         if file.origin != _Origin.CALL:
-            return Change(path, Action.LEAVE_OUT, new_mode=status.st_mode)
+            return Change(path, Action.LEAVE_OUT, new_mode=stat.S_IFDIR if os.path.isdir(file.source) else 0)
         version = self._versions.of(file.source, status)
         # The caller may have put a secret there.
         if is_edit(version) and "/." in f"/{path}" and not self._versions.was_sent(file.source):
