@@ -14,6 +14,7 @@
 //! | the allocator's power | the last outcomes may be missing, and those calls run again |
 //! | the leader, so that another one takes over | the executor submits its unfinished calls again; without it, they are lost |
 //! | the journal cannot be written or read | the allocator warns, and a restart is as a failover |
+//! | the registry, when the executor closes its queue | it repeats that request |
 //! | a worker that has written files | its successor gets them from the executor |
 //! | the store loses an object | the executor repeats the call; without it, the call fails |
 

@@ -200,8 +200,9 @@ pub(crate) fn details(job: &JobRecord) -> String {
         (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),
         _ => failures(job),
     };
-    let is_single_failure =
-        job.state() == JobState::Failed && job.counts.is_some_and(|it| it.total == 1);
+    // An executor fails by its calls, while its worker does not.
+    let is_single_failure = job.state() == JobState::Failed
+        && job.counts.is_some_and(|it| it.total == 1 && it.failed == 1);
     let late_success = job
         .last_attempt
         .as_deref()

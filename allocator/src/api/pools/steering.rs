@@ -79,13 +79,14 @@ impl Pools {
             let _ = answer.send((workers, jobs.engine.job(number).map(is_cancelled)));
             Ok(())
         });
-        drop(steered.await);
+        let committed = steered.await;
         let (workers, is_cancelled) = answered.await.map_err(|_| stopping())?;
         let is_over = self.change(pool, move |state| state.observe(now, workers, is_cancelled));
         if is_over.await? {
             lock(&self.table).remove(&number);
         }
-        Ok(())
+        // An executor repeats its last request until the job's record has it.
+        committed.map_err(|error| Status::unavailable(error.to_string()))
     }
 }
 

@@ -66,9 +66,9 @@ impl Destination {
 /// The readers of the tasks' outputs, two for each attempt.
 #[derive(Debug)]
 pub(super) struct Followers {
-    readers: JoinSet<Missing>,
-    /// Of the readers that are done.
-    missing: Missing,
+    readers: JoinSet<(Arc<Exit>, Missing)>,
+    /// Of the readers that are done, and have missed something.
+    gaps: Vec<(Arc<Exit>, Missing)>,
     attempts: usize,
     repeats: Repeats,
     /// Each task's standard output, by the task's ID and the number of failures before its attempts.
@@ -84,6 +84,8 @@ pub(super) struct Followers {
 struct Exit {
     has_ended: AtomicBool,
     has_succeeded: AtomicBool,
+    /// A later attempt does its work again, so a gap in its output is none in the result.
+    is_repeated: AtomicBool,
 }
 
 /// The readers of one attempt. Once it is dropped, they expect no further output.
@@ -103,6 +105,10 @@ impl Follower {
         self.exit.has_ended.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn note_repeat(&self) {
+        self.exit.is_repeated.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn note_success(&self) {
         self.exit.has_succeeded.store(true, Ordering::Relaxed);
     }
@@ -119,7 +125,7 @@ impl Followers {
         let (tell, unwritable) = mpsc::channel(1);
         Followers {
             readers: JoinSet::new(),
-            missing: Missing::default(),
+            gaps: Vec::new(),
             attempts: 0,
             repeats,
             shared: BTreeMap::new(),
@@ -142,9 +148,10 @@ impl Followers {
     ) -> Follower {
         self.attempts += 1;
         while let Some(done) = self.readers.try_join_next() {
-            self.missing.add(done.unwrap_or_default());
+            self.note_done(done.ok());
         }
-        let (TaskAttempt { task_id, framework_id, start_id, .. }, exit) = (attempt, Arc::default());
+        let (TaskAttempt { task_id, framework_id, start_id, .. }, exit) =
+            (attempt, Arc::<Exit>::default());
         let readers = [Stream::Stdout, Stream::Stderr].map(|stream| {
             let reader = LogReader::new(client, task_id, framework_id, stream.name());
             let reader = reader.of_start(start_id).waiting();
@@ -156,9 +163,15 @@ impl Followers {
                 }
                 _ => Destination::Own(sink(stream)),
             };
-            self.readers.spawn(follow(reader, destination, Arc::clone(&exit), self.tell.clone()))
+            let exit = Arc::clone(&exit);
+            let followed = follow(reader, destination, Arc::clone(&exit), self.tell.clone());
+            self.readers.spawn(async move { (exit, followed.await) })
         });
         Follower { exit, readers }
+    }
+
+    fn note_done(&mut self, done: Option<(Arc<Exit>, Missing)>) {
+        self.gaps.extend(done.filter(|(_, it)| it.lost_bytes > 0 || it.unreadable.is_some()));
     }
 
     /// Waits until the output can't be written, and returns the error.
@@ -172,22 +185,27 @@ impl Followers {
     /// Waits for the rest of the output after the tasks' end. Returns the missing part, in words.
     pub(super) async fn drain(&mut self) -> io::Result<Option<String>> {
         while let Some(done) = self.readers.join_next().await {
-            self.missing.add(done.unwrap_or_default());
+            self.note_done(done.ok());
         }
         self.unwritable.try_recv().map_or(Ok(()), Err)?;
         block_in_place(|| self.shared.values().try_for_each(SharedOutput::finish))?;
         let mut latest = self.shared.range((self.failures, String::new())..);
         let is_mixed = latest.any(|(_, output)| output.is_mixed());
-        Ok(std::mem::take(&mut self.missing)
-            .in_words()
-            .or_else(|| is_mixed.then(|| MIXED.to_owned())))
+        let missing = Missing::of_results(std::mem::take(&mut self.gaps));
+        Ok(missing.in_words().or_else(|| is_mixed.then(|| MIXED.to_owned())))
     }
 }
 
 impl Missing {
-    fn add(&mut self, other: Self) {
-        self.lost_bytes += other.lost_bytes;
-        self.unreadable = self.unreadable.take().or(other.unreadable);
+    fn of_results(gaps: Vec<(Arc<Exit>, Self)>) -> Self {
+        let mut all = Self::default();
+        for (exit, gap) in gaps {
+            if !exit.is_repeated.load(Ordering::Relaxed) {
+                all.lost_bytes += gap.lost_bytes;
+                all.unreadable = all.unreadable.or(gap.unreadable);
+            }
+        }
+        all
     }
 
     fn in_words(self) -> Option<String> {
@@ -241,5 +259,20 @@ async fn follow(
         if piece.data.is_empty() {
             tokio::time::sleep(POLL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_counts_unless_a_later_attempt_has_done_the_work_again() {
+        let gap = |is_repeated: bool, lost_bytes| {
+            let exit = Exit { is_repeated: is_repeated.into(), ..Exit::default() };
+            (Arc::new(exit), Missing { lost_bytes, unreadable: Some(lost_bytes.to_string()) })
+        };
+        let missing = Missing::of_results(vec![gap(true, 1), gap(false, 2)]);
+        assert_eq!((missing.lost_bytes, missing.unreadable), (2, Some("2".to_owned())));
     }
 }

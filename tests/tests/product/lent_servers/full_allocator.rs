@@ -1,8 +1,9 @@
 //! The only allocator has a full disk.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
-use headroom_tests::{FaultyCluster, Host, Json, wait_until};
+use headroom_test_support::needs;
+use headroom_tests::{FaultyCluster, Host, Json, LONG, wait_until};
 
 #[test]
 fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
@@ -54,4 +55,33 @@ fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
     cluster.start_daemon(Host::Allocator(0));
     ann.until("headroom inspect unwanted | grep cancelled");
     ann.fails("headroom inspect old", "old");
+}
+
+#[test]
+fn an_executor_that_finishes_meanwhile_leaves_no_job_after_a_crash() {
+    needs!(Cloudpickle, Packaging, Python);
+    let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
+    let Some(cluster) = FaultyCluster::start(1, 64, "", "", &[(&client, "/mnt/client")]) else {
+        return;
+    };
+    let ann = cluster.base.laptop.shell("ann");
+    let program = "import os, time, headroom_cluster
+with headroom_cluster.Executor(1, name='calls') as executor:
+    print('result', executor.submit(abs, -1).result())
+    while not os.path.exists('go'): time.sleep(0.1)
+    print('closes')
+";
+    ann.write_file("calls.py", program);
+    let mut calls = ann.spawn("PYTHONPATH=/mnt/client exec python3 -u calls.py");
+    calls.wait_for_output("result 1", LONG);
+    cluster.fill_disk(Host::Allocator(0));
+    ann.fails("seq -f %0100g 70000 | headroom run --each-line - echo", "is full");
+    ann.out("touch go");
+    calls.wait_for_output("closes", LONG);
+    ann.until("headroom job list --all | grep calls; sleep 1");
+    cluster.kill_daemon(Host::Allocator(0));
+    cluster.free_disk(Host::Allocator(0));
+    cluster.start_daemon(Host::Allocator(0));
+    assert_eq!(calls.done_within(LONG).code, 0);
+    ann.until("headroom job list --all | grep 'calls.*succeeded'");
 }
