@@ -150,7 +150,11 @@ pub(super) async fn update(
     let updated = updated.await?;
     if is_closing {
         // The executor exits after this answer, so the job's record has to know by then.
+        let _space = pools.driver.make_space_for_removal().await;
         pools.steer_one(&pool).await?;
+        if let Some(reason) = pools.driver.why_read_only() {
+            return Err(Status::unavailable(reason).into());
+        }
     }
     Ok(Json(updated))
 }

@@ -83,5 +83,5 @@ with headroom_cluster.Executor(1, name='calls') as executor:
     cluster.free_disk(Host::Allocator(0));
     cluster.start_daemon(Host::Allocator(0));
     assert_eq!(calls.done_within(LONG).code, 0);
-    ann.until("headroom job list --all | grep 'calls.*succeeded'");
+    ann.out("headroom wait calls");
 }
