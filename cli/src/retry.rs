@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use headroom_client::{Allocators, ClientError, Outage};
+use headroom_jobs::engine::RESULT_RETURN_TIME;
 
 use crate::client::Client;
 use crate::duration;
@@ -67,10 +68,12 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// For a command that has waited for its job through any outage, and now needs its results.
+    /// For a command that has waited for its job through any outage, and now needs its results. Their node gets as
+    /// long to return as the cluster gives it.
     pub(crate) fn after_job() -> Self {
         let awaits_leader_until = Instant::now().checked_add(RetryWindow::OF_JOB.length);
-        Self { awaits_leader_until, ..Self::default() }
+        let window = RetryWindow { away_since: None, length: RESULT_RETURN_TIME };
+        Self { window: Arc::new(Mutex::new(window)), awaits_leader_until }
     }
 
     /// Repeats `call` while the allocator or the node that it needs is away.
@@ -102,7 +105,7 @@ impl Retries {
             tokio::time::sleep(RETRY).await;
             result = call().await;
             if result.is_ok() {
-                *self.window() = RetryWindow::default();
+                self.window().away_since = None;
             }
         }
         result
@@ -154,5 +157,23 @@ impl RetryWindow {
             Instant::now()
         });
         since.elapsed() < self.length
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_command_that_has_waited_for_its_job_waits_minutes_for_a_node() {
+        let failure = Failure::Broken { action: "cannot copy it", message: String::new() };
+        let repeats = [Retries::default(), Retries::after_job()].map(|retries| {
+            // Two minutes have passed.
+            let mut window = retries.window();
+            window.length = window.length.saturating_sub(2 * LONGEST);
+            drop(window);
+            retries.should_repeat(&failure, Instant::now())
+        });
+        assert_eq!(repeats, [false, true]);
     }
 }

@@ -89,10 +89,13 @@ impl Attempts {
         self.report_restarts(job.gang_restarts);
         for task in tasks {
             let Some(seen) = self.seen.get_mut(&task.task_id) else { continue };
-            let earlier = seen.iter().rev().skip(1).filter(|it| {
-                matches!(it.attempt.verdict(), Verdict::Interrupted | Verdict::Cancelled)
-            });
-            earlier.filter_map(|it| it.follower.as_ref()).for_each(Follower::note_repeat);
+            // An allocator that could not store an attempt's exit forgets even one that has succeeded.
+            let followed = seen.iter().filter_map(|it| Some((&it.attempt, it.follower.as_ref()?)));
+            for (attempt, follower) in followed.rev().skip(1) {
+                if attempt.verdict() != Verdict::Failed {
+                    follower.note_repeat();
+                }
+            }
             // A new leader lists a running attempt only when its node is back.
             let newest = seen.pop();
             seen.retain(|it| task.attempts.iter().any(|listed| is_same(listed, &it.attempt)));
