@@ -6,7 +6,6 @@
 use std::{
     collections::VecDeque,
     fs,
-    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     sync::mpsc,
     thread,
     time::{Duration, Instant},
@@ -58,12 +57,7 @@ pub(super) fn run_all<T: Send>(
 ) {
     let cpus = thread::available_parallelism().map_or(1, usize::from);
     let jobs = jobs.map_or(usize::MAX, |jobs| jobs as usize);
-    // The tests of one module mostly all wait or all compute, so a fixed hash mixes the modules.
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    tests.sort_by_cached_key(|test| match Phase::of(test) {
-        Phase::Product if jobs == usize::MAX => (Phase::Product, hasher.hash_one(&test.name)),
-        phase => (phase, 0),
-    });
+    tests.sort_by_key(Phase::of);
     for tests in tests.chunk_by(|a, b| Phase::of(a) == Phase::of(b)) {
         let phase = Phase::of(&tests[0]);
         let mut waiting = VecDeque::from_iter(tests);
