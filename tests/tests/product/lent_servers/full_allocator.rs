@@ -58,7 +58,7 @@ fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
 }
 
 #[test]
-fn an_executor_that_finishes_meanwhile_leaves_no_job_after_a_crash() {
+fn an_executor_that_finishes_on_a_full_disk_leaves_no_job_after_a_crash() {
     needs!(Cloudpickle, Packaging, Python);
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
     let Some(cluster) = FaultyCluster::start(1, 64, "", "", &[(&client, "/mnt/client")]) else {
