@@ -408,6 +408,9 @@ class Calls:
                 self._repeat(call, error)
 
     def _is_early(self, call: Call) -> bool:
+        """Only the calls of a sole worker have an order."""
+        if not self._has_one_worker:
+            return False
         with self._changed:
             first = next(iter(self._open.values()), call)
         return first is not call and first.repeats > 0
