@@ -374,6 +374,29 @@ class CallFiles(unittest.TestCase):
             executor.submit(Path("latest/linked").write_text, "new").result()
         self.assertEqual(files(), {"out/old": "", "out/new": "new", "out/linked": "new"})
 
+    def test_a_program_writes_to_a_folder_with_unsent_files_but_never_takes_it_for_empty(self) -> None:
+        write("out/old.txt", "old")
+        write("out/log", "old")
+        refused = ["rm -rf out", "rm -rf out; mkdir out; touch out/new", "mv out moved", "find out", "ls out"]
+        with Executor(1, output=False) as executor:
+            for has_written in (False, True):
+                for line in refused:
+                    with self.subTest(line, has_written=has_written):
+                        self.assertRaisesRegex(HeadroomError, "^out/log was not", executor.submit(shell, line).result)
+                executor.submit(shell, "echo -n new > out/new.txt").result()
+            self.assertRaisesRegex(HeadroomError, "^out/old.txt was", executor.submit(glob.glob, "out/*.txt").result)
+            self.assertEqual(executor.submit(glob.glob, "out/n*").result(), ["out/new.txt"])
+            self.assertEqual(files(), {"out/log": "old", "out/new.txt": "new", "out/old.txt": "old"})
+        # A second run replaces all files of the first, and then lists them.
+        with Executor(1) as executor:
+            self.assertRaisesRegex(HeadroomError, "^out/log was not", executor.submit(shell, "rm -rf out").result)
+            list(executor.map(write, ["out/log", "out/new.txt", "out/old.txt"], "abc"))
+            self.assertEqual(executor.submit(subprocess.check_output, "cat out/*", shell=True).result(), b"abc")
+        with Executor(1) as executor:
+            executor.submit(int).result()
+            shutil.rmtree("out")
+            executor.submit(os.mkdir, "out").result()
+
     def test_calls_that_append_to_one_file_at_the_same_time_lose_nothing(self) -> None:
         def append(_: int) -> None:
             write("log", "x", "a")

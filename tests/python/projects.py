@@ -90,10 +90,10 @@ class Projects(unittest.TestCase):
         code = """
 import glob, os, pathlib
 HERE = pathlib.Path.cwd()
-def write_and_list():
-    os.mkdir("out")
-    pathlib.Path("out/new").touch()
-    return os.listdir("out")
+def write_and_list(folder):
+    os.makedirs(folder, exist_ok=True)
+    pathlib.Path(folder, "new").touch()
+    return os.listdir(folder)
 partial = [
     lambda: glob.glob("data/*/*.txt"),
     lambda: glob.glob("**/*.txt", recursive=True),
@@ -104,12 +104,13 @@ partial = [
     lambda: os.walk("data/a"),
     lambda: os.listdir(),
     lambda: HERE.glob("tables/*.csv"),
+    lambda: write_and_list("out"),
 ]
 whole = [
     lambda: glob.glob("tables/*.csv"),
     lambda: pathlib.Path("tables").glob("*.csv"),
     lambda: [__import__("lib").__name__, *__import__("importlib.metadata").metadata.distributions(name="none")],
-    write_and_list,
+    lambda: write_and_list("fresh"),
 ]
 with Executor(1) as it:
     print(*(type(it.submit(lambda: list(search())).exception()).__name__ for search in partial))
@@ -122,7 +123,7 @@ with Executor(Options(requirements=False)) as it:
         done = run(folder, code)
         self.assertRegex(done.stderr, "leaves out .env, data/, lib/x.big, out/, tables/2.big;")
         *lines, error = done.stdout.splitlines()
-        expected = [" ".join(["HeadroomError"] * 9), "tables/1.csv tables/1.csv lib new", "data/a/1.txt"]
+        expected = [" ".join(["HeadroomError"] * 10), "tables/1.csv tables/1.csv lib new", "data/a/1.txt"]
         self.assertEqual(lines, expected, done.stderr)
         self.assertIn("Options(upload=['tables:tables'])", error)
 

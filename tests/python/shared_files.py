@@ -15,7 +15,7 @@ from unittest import mock
 
 from headroom_cluster._catch_up import CatchUp
 from headroom_cluster._destination import Destination
-from headroom_cluster._file_changes import stamp_of
+from headroom_cluster._file_changes import Searches, stamp_of
 from headroom_cluster._sandbox import Sandbox
 from headroom_cluster._shared_files import Revision
 
@@ -76,7 +76,7 @@ class Worker:
         shell(line, self.folder)
         with contextlib.chdir(self.folder):
             changes = self._sandbox.take_changes()
-            result = self._sandbox.pack(changes, [], None, b"")
+            result = self._sandbox.pack(changes, Searches(), None, b"")
         return io.BytesIO(result) if isinstance(result, bytes) else result
 
 
@@ -143,7 +143,7 @@ class SharedFiles(unittest.TestCase):
         result = worker.call("echo more >> log")
         self.assertIn("log was not sent", str(self.destination.receive(result, time.time_ns())))
         worker.catch_up(self.destination.shared.current_revision())
-        self.assertEqual(tree(worker.folder), tree(self.project) | {"edited": ("mine\n", 0)})
+        self.assertEqual(tree(worker.folder), tree(self.project) | {"edited": ("mine\n", 0), "moved": None})
         self.assertEqual(dict(worker.catch_up_state.left_out_log), {"moved": "moved/", "log": "log"})
         self.receive(worker.call("echo more >> edited"))
         self.assertEqual((self.caller / "edited").read_text(), "mine\nmore\n")

@@ -74,6 +74,7 @@ class CallFiles:
 
         `unfinished`: the files that other processes were still writing, with their commands.
         """
+        searches = self._catch_up.left_out_folders.take_searches(accesses)
         try:
             changes = [with_access(change, accesses) for change in self._take_changes(accesses)]
             if path := next((it.path for it in changes if it.path in unfinished), None):
@@ -89,7 +90,7 @@ class CallFiles:
                 # The queue drops the outcome of a call that it retries.
                 self.needs_new_sandbox = kind == Kind.RAISED_TO_RETRY or len(self._writing_calls) >= MAX_WRITING_CALLS
             reads = self._reads_of(changes, accesses, has_raised=kind != Kind.RETURNED)
-            return self._sandbox.pack(changes, accesses.paths(Access.REMOVED), reads, values)
+            return self._sandbox.pack(changes, searches, reads, values)
         except (PermissionError, FileNotFoundError) as error:
             problem = f"a file of the call cannot be sent to the caller: {error}; leave it readable, or remove it"
         except HeadroomError as error:

@@ -19,10 +19,9 @@ from ._file_changes import (
     set_folder_times,
     write_file,
 )
+from ._left_out_folders import LeftOutFolders
 from ._placeholders import Placeholders
 from ._sandbox import Sandbox
-
-ABSENT = (Action.REMOVE, Action.LEAVE_OUT)
 
 
 class CatchUp:
@@ -31,6 +30,7 @@ class CatchUp:
     def __init__(self, sandbox: Sandbox, download: Callable[[str], IO[bytes]]) -> None:
         self.revision = 0
         self.placeholders = Placeholders()
+        self.left_out_folders = LeftOutFolders()
         # Each path that has become left out, with its name for `LeftOutFiles`, and with `None` when it no longer is.
         self.left_out_log: list[tuple[str, str | None]] = []
         self._left_out: dict[str, str | None] = {}
@@ -49,6 +49,7 @@ class CatchUp:
             self._applied_indexes = set(uris[::2])
             self.revision = revision
         self.placeholders.begin_call()
+        self.left_out_folders.begin_call()
 
     def may_have_dropped_files(self, dropped_outcomes: int) -> bool:
         """Whether the caller has given up further outcomes, and lacks files that the sandbox has."""
@@ -95,7 +96,7 @@ class CatchUp:
     def _note_left_out(self, change: Change) -> None:
         name = None
         if change.action == Action.LEAVE_OUT:
-            name = change.path + ("/" if stat.S_ISDIR(change.new_mode or 0) else "")
+            name = change.path + ("/" if _is_left_out_folder(change) else "")
         if name != self._left_out.get(change.path):
             self._left_out[change.path] = name
             self.left_out_log.append((change.path, name))
@@ -110,9 +111,12 @@ class CatchUp:
     def _put(self, change: Change, content: IO[bytes]) -> None:
         path = Path(change.path)
         self.placeholders.forget(change.path)
-        if change.action in ABSENT or is_behind_link(path):
+        self.left_out_folders.discard(change.path)
+        if _is_absent(change) or is_behind_link(path):
             return
-        if change.action == Action.WITHHOLD:
+        if change.action == Action.LEAVE_OUT:
+            self.left_out_folders.add(change.path)
+        elif change.action == Action.WITHHOLD:
             self.placeholders.make(change)
         elif change.action == Action.MAKE_FOLDER:
             path.mkdir(parents=True, exist_ok=True)
@@ -131,16 +135,24 @@ class CatchUp:
         )
 
 
+def _is_left_out_folder(change: Change) -> bool:
+    return change.action == Action.LEAVE_OUT and stat.S_ISDIR(change.new_mode or 0)
+
+
+def _is_absent(change: Change) -> bool:
+    return change.action in (Action.REMOVE, Action.LEAVE_OUT) and not _is_left_out_folder(change)
+
+
 def _clear_way(change: Change) -> None:
     """Removes what the change replaces, unless it can do that in place."""
     path = Path(change.path)
     if path.is_symlink() or path.is_file():
         if change.action != Action.WRITE or path.is_symlink() or not os.access(path, os.R_OK | os.W_OK):
             path.unlink()
-    elif path.is_dir() and change.action in ABSENT:
+    elif path.is_dir() and _is_absent(change):
         shutil.rmtree(path / "__pycache__", ignore_errors=True)
         # It may have files that were sent, or that the caller has not received yet.
         with suppress(OSError):
             path.rmdir()
-    elif path.is_dir() and change.action != Action.MAKE_FOLDER:
+    elif path.is_dir() and change.action not in (Action.MAKE_FOLDER, Action.LEAVE_OUT):
         shutil.rmtree(path)

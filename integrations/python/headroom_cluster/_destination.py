@@ -4,6 +4,7 @@ If the caller has another version of a file than the call has used, the folder s
 """
 
 import errno
+import fnmatch
 import os
 import posixpath
 import re
@@ -30,6 +31,7 @@ from ._file_changes import (
     write_file,
 )
 from ._file_versions import Versions, folder_lock, is_edit, note_version
+from ._folder import is_reported
 from ._own_files import make_own_folder
 from ._shared_files import SharedFiles
 
@@ -71,7 +73,7 @@ class Destination:
             changes = self._renumbered(manifest.changes)
             contents_offset = result.tell()
             problems = [manifest.problem] if manifest.problem else []
-            problems += self._unsent_removals(manifest)
+            problems += self._unsent_files(manifest)
             problems += self._open_databases(changes)
             removed: set[Path] = set()
             for change in _with_content(changes, result, contents_offset):
@@ -124,23 +126,20 @@ class Destination:
         if lacked:
             raise FilesLacked(f"the call has used another version of {lacked} than the calls before it have left here")
 
-    def _unsent_removals(self, manifest: Manifest) -> list[str]:
-        """On this machine, the call would have removed or moved files that its worker did not have."""
+    def _unsent_files(self, manifest: Manifest) -> list[str]:
+        """On this machine, the call would have listed, removed or moved files that its worker did not have."""
         if self._is_attached:
             return []
         folders = [change.path for change in manifest.changes if change.action == Action.REMOVE_FOLDER]
+        met = {path for tree in {*manifest.searches.trees, *folders} for path in _files_at(self._named(tree))}
+        met.update(path for pattern in manifest.searches.patterns for path in _matches(self._named(pattern)))
         # `_is_due` decides on those.
-        changed = {self._named(change.path) for change in manifest.changes}
-        unsent = {
-            path
-            for removed in {*manifest.removed_paths, *folders}
-            for path in _files_at(self._named(removed))
-            if path not in changed and self._versions.of(path, path.lstat()) is None
-        }
+        met.difference_update(self._named(change.path) for change in manifest.changes)
         return [
-            f"{os.path.relpath(path, self.start_folder)} was not sent to the worker, so the call could not remove or "
-            "move it; do that here, or send it with Options(upload=['PATH:PATH'])"
-            for path in sorted(unsent)
+            f"{os.path.relpath(path, self.start_folder)} was not sent to the worker, so the call could not list, "
+            "remove or move it; remove it here, or send it with Options(upload=['PATH:PATH'])"
+            for path in sorted(met)
+            if not self.shared.is_on_workers(path.relative_to(self.root).as_posix())
         ]
 
     def _open_databases(self, changes: list[Change]) -> list[str]:
@@ -322,6 +321,14 @@ def _files_at(path: Path) -> Iterator[Path]:
     for folder, _, names in os.walk(path):
         if os.path.basename(folder) != "__pycache__":
             yield from (Path(folder, name) for name in names)
+
+
+def _matches(pattern: Path) -> list[Path]:
+    """As for `glob`, only a pattern that begins with a dot matches hidden names."""
+    with suppress(OSError):
+        names = filter(is_reported, fnmatch.filter(os.listdir(pattern.parent), pattern.name))
+        return [pattern.parent / name for name in names if pattern.name.startswith(".") or not name.startswith(".")]
+    return []
 
 
 def _remove_if_empty(folder: Path) -> None:

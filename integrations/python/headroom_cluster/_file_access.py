@@ -88,29 +88,22 @@ class FileAccesses:
             self._note_write(arguments[0], is_whole=True)
             self._note_removal(arguments[0])
 
-    def watch_existence_checks(self, is_left_out_folder: Callable[[str], bool]) -> None:
+    def watch_existence_checks(self) -> None:
         """They have no audit event. A call that misses a file often starts a new one, where it would have added."""
-        for owners, names in (
-            ((genericpath, os.path), ("exists", "isdir", "isfile")),
-            ((pathlib.Path,), ("exists", "is_dir", "is_file")),
-        ):
-            for name in names:
-                check = self._noting(getattr(owners[-1], name), None if name.endswith("file") else is_left_out_folder)
-                for owner in owners:
-                    setattr(owner, name, check)
+        for name in ("exists", "isfile", "isdir"):
+            check = self._noting(getattr(os.path, name))
+            for module in (genericpath, os.path):
+                setattr(module, name, check)
+        for name in ("exists", "is_file", "is_dir"):
+            setattr(pathlib.Path, name, self._noting(getattr(pathlib.Path, name)))
 
-    def _noting(
-        self, check: Callable[..., bool], exists_at_caller: Callable[[str], bool] | None
-    ) -> Callable[..., bool]:
+    def _noting(self, check: Callable[..., bool]) -> Callable[..., bool]:
         @functools.wraps(check)
         def noting_check(path: object, **named: object) -> bool:
             exists = check(path, **named)
-            if exists or sys._getframe(1).f_globals.get("__name__") in IGNORED_CHECKERS:
-                return exists
-            if exists_at_caller and (name := self._name_of(path)) and exists_at_caller(name):
-                return True
-            self._note_missing(path)
-            return False
+            if not exists and sys._getframe(1).f_globals.get("__name__") not in IGNORED_CHECKERS:
+                self._note_missing(path)
+            return exists
 
         return noting_check
 

@@ -110,6 +110,19 @@ class Reads:
 
 
 @dataclass(frozen=True)
+class Searches:
+    """Where a call would have met files that were not sent, if its caller has any there."""
+
+    trees: list[str] = field(default_factory=list)
+    """What it has removed or listed, with all that is below."""
+    patterns: list[str] = field(default_factory=list)
+    """As for `Access.LISTED`."""
+
+    def __bool__(self) -> bool:
+        return bool(self.trees or self.patterns)
+
+
+@dataclass(frozen=True)
 class Manifest:
     """It comes before a call's values. The contents of the written files follow it, in its order."""
 
@@ -121,7 +134,7 @@ class Manifest:
     worker: str = ""
     sequence: int = 0
     """The worker counts its manifests that have changes."""
-    removed_paths: list[str] = field(default_factory=list)
+    searches: Searches = field(default_factory=Searches)
     reads: Reads | None = None
     """Only the sole worker of an executor reports these, since its calls depend on all that were queued before."""
 
@@ -137,7 +150,8 @@ class Manifest:
             return None
         fields = json.loads(read_exactly(file, read_header(file)[1]))
         changes = list(map(Change.of_json, fields["changes"]))
-        return Manifest(**{**fields, "changes": changes, "reads": fields["reads"] and Reads(**fields["reads"])})
+        reads = fields["reads"] and Reads(**fields["reads"])
+        return Manifest(**{**fields, "changes": changes, "reads": reads, "searches": Searches(**fields["searches"])})
 
 
 @dataclass(frozen=True)

@@ -30,6 +30,8 @@ class Watched(enum.IntEnum):
     CHANGES = IN_MODIFY | NAME_CHANGES | 0x4 | 0x8
     # IN_ACCESS, IN_CLOSE_NOWRITE and IN_OPEN.
     OPENS = 0x1 | 0x10 | 0x20
+    # Of the watched folders themselves.
+    LISTINGS = IN_ACCESS
 
 
 class FolderWatch:
@@ -91,6 +93,9 @@ class FolderWatch:
         self._has_overflowed |= bool(mask & IN_Q_OVERFLOW)
         if mask & IN_IGNORED:
             self._folders.pop(watch, None)
+        elif self._watched == Watched.LISTINGS:
+            if not name and watch in self._folders:
+                self._paths[self._folders[watch]] = True
         elif name and watch in self._folders:
             path = os.path.join(self._folders[watch], name)
             of_content = NAME_CHANGES if mask & IN_ISDIR else IN_MODIFY | IN_ACCESS | IN_CLOSE_NOWRITE

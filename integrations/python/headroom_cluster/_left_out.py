@@ -8,6 +8,7 @@ import enum
 import fnmatch
 import glob
 import os
+import stat
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -17,6 +18,7 @@ from types import FrameType
 from typing import Any
 
 from ._errors import HeadroomError
+from ._left_out_folders import UNTOUCHED_TIME_NS
 
 LISTING_EVENTS = ("os.listdir", "os.scandir")
 EVENTS = frozenset((*LISTING_EVENTS, "glob.glob/2", "pathlib.Path.glob", "pathlib.Path.rglob"))
@@ -80,13 +82,6 @@ class LeftOutFiles:
             return os.path.join(folder, "*")
         return os.path.join(folder, self._glob_names) if lister == _Lister.GLOB else None
 
-    def has_folder(self, name: str) -> bool:
-        """Whether the caller has this folder of the sandbox. Hidden ones belong to tools, which do without them."""
-        node = self._root
-        for step in PurePosixPath(self._sandbox, name).parts[1:]:
-            node = node.children.get(step, _Node())
-        return node.is_left_out and node.is_folder and "/." not in f"/{name}"
-
     def make_parent(self, path: Any) -> None:  # noqa: ANN401
         """For what a call creates in a folder that its caller has."""
         with suppress(OSError, TypeError, ValueError):
@@ -146,9 +141,7 @@ def _search_of(event: str, arguments: tuple[Any, ...]) -> _Search | None:
 
 def _missing(node: _Node, path: str, pattern: Sequence[str]) -> Iterator[str]:
     """The paths that were left out, and that the pattern would match or look into."""
-    # An upload or a call may have made it, and a link may lead to a shared file system.
-    # `os.path.exists` would count as the call's own look at the file.
-    if node.is_left_out and (node.is_folder or not pattern) and not os.access(path, os.F_OK):
+    if node.is_left_out and (node.is_folder or not pattern) and _has_nothing(path):
         yield path
     if not pattern:
         return
@@ -159,6 +152,14 @@ def _missing(node: _Node, path: str, pattern: Sequence[str]) -> Iterator[str]:
     for name in fnmatch.filter(node.children, first):
         if first.startswith(".") or not name.startswith("."):
             yield from _missing(node.children[name], os.path.join(path, name), rest)
+
+
+def _has_nothing(path: str) -> bool:
+    """An upload or a call may have made it, and a link may lead to a shared file system."""
+    with suppress(OSError):
+        status = os.stat(path)
+        return stat.S_ISDIR(status.st_mode) and status.st_mtime_ns == UNTOUCHED_TIME_NS
+    return True
 
 
 def _package_of(frame: FrameType) -> str:

@@ -58,7 +58,7 @@ def run(from_relay: int, to_relay: int, *, folder: str) -> None:
     faulthandler.enable()
     left_out = LeftOutFiles(WorkerFiles.sandbox, json.loads(get_data("headroom_cluster", LEFT_OUT_FILE) or b""))
     accesses = FileAccesses(WorkerFiles.sandbox)
-    accesses.watch_existence_checks(left_out.has_folder)
+    accesses.watch_existence_checks()
     _audit(left_out, accesses)
     while True:
         kind, data = read()

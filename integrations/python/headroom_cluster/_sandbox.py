@@ -26,6 +26,7 @@ from ._file_changes import (
     Change,
     Manifest,
     Reads,
+    Searches,
     Stamp,
     copy_content,
     parent_time,
@@ -154,10 +155,10 @@ class Sandbox:
         return found
 
     def pack(
-        self, changes: list[Change], removed: list[str], reads: Reads | None, values: bytes | IO[bytes]
+        self, changes: list[Change], searches: Searches, reads: Reads | None, values: bytes | IO[bytes]
     ) -> bytes | IO[bytes]:
         """Puts the files in front of a call's values. Raises `HeadroomError` if they cannot reach the caller."""
-        if not (changes or removed or reads):
+        if not (changes or searches or reads):
             return values
         _check_limits(changes)
         self.sequence += bool(changes)
@@ -169,7 +170,9 @@ class Sandbox:
             list(map(self._for_caller, changes)),
             worker=self.worker,
             sequence=self.sequence,
-            removed_paths=list(map(self._from_start, removed)),
+            searches=Searches(
+                list(map(self._from_start, searches.trees)), list(map(self._from_start, searches.patterns))
+            ),
             reads=reads,
         )
         if not changes and isinstance(values, bytes):

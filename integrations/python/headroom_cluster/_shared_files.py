@@ -126,8 +126,8 @@ class SharedFiles:
             elif not _has_files(source):
                 self._note_new_path(path, _Origin.EMPTY_FOLDER)
             else:
-                # The workers start with a list of those that were there at the first call.
-                if not is_first and not (known and known.source):
+                # The workers start with a list of the files that were there at the first call.
+                if (not is_first or source.is_dir()) and not (known and known.source):
                     self._note_new_path(path, _Origin.LEFT_OUT)
                 continue
             if len(self._watch.folders) < MAX_WATCHED_FOLDERS and source.is_dir() and not source.is_symlink():
@@ -187,6 +187,13 @@ class SharedFiles:
         file.revision = None
         file.origin = origin
         return file
+
+    def is_on_workers(self, path: str) -> bool:
+        """Whether they have got it with the project, or from a call."""
+        file = self._files.values.get(path)
+        if file and file.source:
+            return file.origin != _Origin.LEFT_OUT
+        return self._versions.was_sent(self._versions.root / path)
 
     def was_changed_by_another(self, path: str, worker: str) -> bool:
         file = self._files.values.get(path)
