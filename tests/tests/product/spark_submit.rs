@@ -170,7 +170,7 @@ struct HeldEtl<'a> {
 }
 
 impl<'a> HeldEtl<'a> {
-    /// With four executors. Also returns the checksum of `local[*]`.
+    /// With four executors, and every event counts as slow, as on a busy driver. Also returns the checksum of `local[*]`.
     fn start(
         cluster: &'a ReferenceCluster,
         from: &Machine,
@@ -186,6 +186,7 @@ impl<'a> HeldEtl<'a> {
             from.shell("ann"),
             &format!(
                 "{flags} --num-executors 4 --conf spark.task.maxFailures=1 --conf spark.eventLog.enabled=true \
+                 --conf spark.scheduler.listenerbus.logSlowEvent.threshold=0 \
                  --conf spark.eventLog.compress=false --conf spark.eventLog.dir={data}/events etl.py {data} result"
             ),
         );
@@ -256,7 +257,7 @@ fn survives_two_preemptions(cluster: &ReferenceCluster, from: &Machine, data: &s
     assert_ne!(count(r#""spark.authenticate":"true""#), "0");
     let secret = shell.out(&format!("cat {secret}"));
     assert_eq!(count(&secret), "0");
-    assert!(!done.err.contains(&secret));
+    assert_eq!(done.err.lines().find(|line| line.contains(&secret)), None);
     nothing_is_left(cluster);
 }
 

@@ -23,6 +23,8 @@ public final class Agent {
         new SecureRandom().nextBytes(secret);
         setDefault("spark.authenticate", "true");
         setDefault("spark.authenticate.secret", Base64.getEncoder().encodeToString(secret));
+        // Spark would log an event that a listener is slow to process with all of a job's settings, the secret among them.
+        setDefault("spark.scheduler.listenerbus.logSlowEvent", "false");
         // The UI asks nobody who they are.
         setDefault("spark.ui.killEnabled", "false");
     }
