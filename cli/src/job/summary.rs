@@ -200,9 +200,10 @@ pub(crate) fn details(job: &JobRecord) -> String {
         (JobState::Scheduled | JobState::Paused, _) => last.map(|last| format!("last run: {last}")),
         _ => failures(job),
     };
-    // An executor fails by its calls, while its worker does not.
+    // An executor fails by its calls, while its worker succeeds.
     let is_single_failure = job.state() == JobState::Failed
-        && job.counts.is_some_and(|it| it.total == 1 && it.failed == 1);
+        && job.counts.is_some_and(|it| it.total == 1)
+        && job.result.as_ref().is_some_and(|it| it.problem.is_empty());
     let late_success = job
         .last_attempt
         .as_deref()

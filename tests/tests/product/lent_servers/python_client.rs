@@ -93,6 +93,9 @@ fn the_executor_passes_its_tests() {
     let done = cluster.laptop.shell("ann").spawn("python /mnt/tests/python/executor.py -v");
     let done = done.done_within(3 * LONG);
     assert_eq!(done.code, 0, "{}", done.err);
+    // The worker of an executor whose calls fail has succeeded, which says nothing of its job.
+    let jobs = cluster.operator().out("headroom job list --all");
+    assert!(jobs.contains("calls have failed") && !jobs.contains("it succeeded"), "{jobs}");
 }
 
 #[test]
