@@ -159,10 +159,13 @@ class CallFiles(unittest.TestCase):
             importlib.util.find_spec("absent")
             write("before", "new")
 
-        for name in ("before", "log", "model.pt", "edited", "removed"):
+        for name in ("before", "log", "model.pt", "protected", "edited", "removed"):
             write(name, "mine")
+        os.chmod("protected", 0o444)
         with Executor(1) as executor:
             executor.submit(replace).result()
+            replaced = executor.submit(write, "protected", "x")
+            self.assertRaisesRegex(HeadroomError, "^protected is read-only", replaced.result)
             resumed = executor.submit(lambda: os.path.exists("model.pt") or shell("echo new > model.pt"))
             self.assertRaisesRegex(HeadroomError, "^model.pt was not sent", resumed.result)
             self.assertRaisesRegex(HeadroomError, "^log was not sent", executor.submit(write, "log", "x", "a").result)
@@ -177,7 +180,9 @@ class CallFiles(unittest.TestCase):
             for future in futures:
                 self.assertRaisesRegex(HeadroomError, "was edited here", future.result)
         edited = dict.fromkeys(["edited", "removed"], "mine, edited")
-        self.assertEqual(files(), {"before": "new", "log": "mine", "model.pt": "mine", **edited})
+        self.assertEqual(
+            files(), {"before": "new", **dict.fromkeys(["log", "model.pt", "protected"], "mine"), **edited}
+        )
 
     def test_a_folder_that_only_seems_to_be_free_loses_no_file(self) -> None:
         def next_run() -> None:

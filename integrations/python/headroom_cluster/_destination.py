@@ -259,6 +259,8 @@ class Destination:
         may_be_equal = is_new or not change.size_bytes or change.access == Access.REPLACED or self._is_attached
         if may_be_equal and change.action == Action.WRITE and _has_content(path, status, change, content):
             return False
+        if version is None and change.action == Action.WRITE and not os.access(path, os.W_OK):
+            raise _Conflict("is read-only here, and was not sent to the worker; remove it first, or make it writable")
         # What a call removes, it has usually read, perhaps with compiled code.
         if change.access == Access.REPLACED and change.action != Action.REMOVE and not is_edited:
             return True
