@@ -1,7 +1,11 @@
 //! An attempt is one start of a task. A job keeps its finished attempts in the order of their exits. They are only
 //! history: forgetting one loses no result and no checkpoint.
 
-use crate::{sparse::is_default, stored::Stored, verdict::Verdict};
+use crate::{
+    sparse::is_default,
+    stored::Stored,
+    verdict::{Interruption, Verdict},
+};
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
@@ -295,8 +299,11 @@ impl Attempts {
                     return false;
                 }
                 let started_ms = known.started_ms.or(attempt.started_ms);
-                // The kill of a task that had been given up is not what has stopped it.
-                let is_given_up = matches!(attempt.verdict, Verdict::Cancelled(_));
+                // A task that had been given up is killed, or requeues itself. Its node's loss remains the cause.
+                let is_given_up = matches!(
+                    attempt.verdict,
+                    Verdict::Cancelled(_) | Verdict::Interrupted(Interruption::Requeued)
+                );
                 *known = Attempt {
                     started_ms,
                     verdict: if is_given_up { known.verdict } else { attempt.verdict },
@@ -483,6 +490,16 @@ mod tests {
         assert_eq!([0, 1, 2].map(|segment| attempts.segment(segment).len()), [0, 32, 6]);
         assert_eq!(attempts.of_task("t-1").map(|it| it.finished_ms).collect::<Vec<_>>(), [51]);
         assert_eq!(attempts.last_of("t-40").map(|it| it.state), Some(TaskState::Finished));
+    }
+
+    #[test]
+    fn a_task_that_requeues_itself_on_a_lost_node_stays_lost() {
+        let lost = Verdict::Interrupted(Interruption::NodeLost);
+        let requeued = Verdict::Interrupted(Interruption::Requeued);
+        let mut attempts = Attempts::default();
+        assert!(attempts.add(Attempt { verdict: lost, ..attempt(1, TaskState::Lost) }));
+        assert!(attempts.add(Attempt { verdict: requeued, ..attempt(1, TaskState::Failed) }));
+        assert_eq!(attempts.last().map(|it| it.verdict), Some(lost));
     }
 
     #[test]
