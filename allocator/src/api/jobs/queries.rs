@@ -98,25 +98,40 @@ impl JobService {
         listed.await?
     }
 
+    /// An empty `start_id` means the latest.
+    async fn attempt_with_output(
+        &self,
+        rights: &Rights,
+        job: Option<v1::JobSelector>,
+        start_id: &str,
+    ) -> Result<v1::TaskAttempt, Status> {
+        let pick = |task: v1::TaskRecord| {
+            let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
+            attempts.find(|attempt| start_id.is_empty() || attempt.start_id == start_id)
+        };
+        let found = self.find(rights, job.clone(), false).await?.1;
+        let task = found.task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
+        let task_id = task.task_id.clone();
+        if let Some(attempt) = pick(task) {
+            return Ok(attempt);
+        }
+        if let Some(record) = found.job {
+            self.operator.check_reported(task_id.clone(), record.framework_id).await?;
+        }
+        // Its agent may have connected between the first lookup and that check.
+        let attempt = self.find(rights, job, false).await?.1.task.and_then(pick);
+        attempt
+            .ok_or_else(|| Status::not_found(format!("{task_id} has no such attempt with output")))
+    }
+
     pub(super) async fn read_log(
         &self,
         rights: &Rights,
         request: v1::ReadJobLogRequest,
     ) -> Result<v1::ReadLogResponse, Status> {
         let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id, timestamps } = request;
-        let found = self.find(rights, job, false).await?.1;
-        let task = found.task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
-        let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
-        let attempt = attempts.find(|attempt| start_id.is_empty() || attempt.start_id == start_id);
-        if attempt.is_none()
-            && let Some(job) = found.job
-        {
-            self.operator.check_reported(task.task_id.clone(), job.framework_id).await?;
-        }
-        let unstarted =
-            || Status::not_found(format!("{} has no such attempt with output", task.task_id));
         let v1::TaskAttempt { task_id, framework_id, start_id, .. } =
-            attempt.ok_or_else(unstarted)?;
+            self.attempt_with_output(rights, job, &start_id).await?;
         let file = if file.is_empty() { "stdout".to_owned() } else { file };
         let request = v1::ReadLogRequest {
             task_id,
