@@ -9,7 +9,7 @@ mod maintenance;
 mod missing_docker;
 mod shared_bounds;
 mod signal;
-mod task_lookup;
+pub(super) mod task_lookup;
 mod trial;
 pub(crate) mod usage_report;
 mod waiting;
@@ -82,12 +82,12 @@ pub struct OperatorService {
 }
 
 impl OperatorService {
-    /// `directory` provides access to files on agents.
     /// What keeps the allocator from storing records or files.
     pub(crate) fn trouble(&self) -> Option<String> {
         self.driver.trouble().or_else(|| self.store.warning())
     }
 
+    /// `directory` provides access to files on agents.
     pub(crate) fn new(
         driver: &Driver,
         directory: &Directory,
@@ -117,17 +117,6 @@ impl OperatorService {
             in_job.map_or_else(|| find_task(state, history, &task, &framework), Ok)
         });
         found.await?
-    }
-
-    pub(super) async fn check_reported(
-        &self,
-        task: String,
-        framework: String,
-    ) -> Result<(), Status> {
-        let checked = self.driver.query_all(move |state, _, jobs| {
-            check_reported(state, &jobs.engine, &task, &framework)
-        });
-        checked.await?
     }
 
     /// Changes roles or reservations, if the caller may change just these.

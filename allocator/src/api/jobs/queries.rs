@@ -3,6 +3,7 @@
 use super::{JobService, unresolved};
 use crate::{
     access::rights::Rights,
+    api::operator::task_lookup::check_reported,
     convert::{page_size, wrong},
     jobs::records::{self, describe, resolve},
 };
@@ -103,25 +104,27 @@ impl JobService {
         &self,
         rights: &Rights,
         job: Option<v1::JobSelector>,
-        start_id: &str,
+        start_id: String,
     ) -> Result<v1::TaskAttempt, Status> {
-        let pick = |task: v1::TaskRecord| {
-            let mut attempts = task.attempts.into_iter().rev().filter(v1::TaskAttempt::has_sandbox);
-            attempts.find(|attempt| start_id.is_empty() || attempt.start_id == start_id)
-        };
-        let found = self.find(rights, job.clone(), false).await?.1;
-        let task = found.task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
-        let task_id = task.task_id.clone();
-        if let Some(attempt) = pick(task) {
-            return Ok(attempt);
-        }
-        if let Some(record) = found.job {
-            self.operator.check_reported(task_id.clone(), record.framework_id).await?;
-        }
-        // Its agent may have connected between the first lookup and that check.
-        let attempt = self.find(rights, job, false).await?.1.task.and_then(pick);
-        attempt
-            .ok_or_else(|| Status::not_found(format!("{task_id} has no such attempt with output")))
+        let selector = job.ok_or_else(|| wrong("job", "is missing"))?;
+        let viewer = rights.viewer(&selector.login);
+        // One query does all, so that no agent can connect between the lookup and the check.
+        let attempt = self.driver.query_jobs(move |state, jobs, _| {
+            let selected = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
+            let found = describe(state, &jobs.engine, &viewer, &selected).ok_or_else(gone)?;
+            let v1::TaskRecord { task_id, attempts, .. } =
+                found.task.ok_or_else(|| wrong("job", "has several tasks; name one of them"))?;
+            let attempt = attempts.into_iter().rfind(|attempt| {
+                attempt.has_sandbox() && (start_id.is_empty() || attempt.start_id == start_id)
+            });
+            if let (None, Some(record)) = (&attempt, found.job) {
+                check_reported(state, &jobs.engine, &task_id, &record.framework_id)?;
+            }
+            attempt.ok_or_else(|| {
+                Status::not_found(format!("{task_id} has no such attempt with output"))
+            })
+        });
+        attempt.await?
     }
 
     pub(super) async fn read_log(
@@ -131,7 +134,7 @@ impl JobService {
     ) -> Result<v1::ReadLogResponse, Status> {
         let v1::ReadJobLogRequest { job, file, offset, max_bytes, start_id, timestamps } = request;
         let v1::TaskAttempt { task_id, framework_id, start_id, .. } =
-            self.attempt_with_output(rights, job, &start_id).await?;
+            self.attempt_with_output(rights, job, start_id).await?;
         let file = if file.is_empty() { "stdout".to_owned() } else { file };
         let request = v1::ReadLogRequest {
             task_id,

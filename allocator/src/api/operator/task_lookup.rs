@@ -87,7 +87,7 @@ pub(super) fn find_in_job(
 }
 
 /// A new leader knows a job's running task only when its agent has connected. Until then it is neither absent nor over.
-pub(super) fn check_reported(
+pub(in crate::api) fn check_reported(
     state: &State,
     engine: &Engine,
     name: &str,
