@@ -1,4 +1,4 @@
-//! Keeps an isolated task away from the node's own services and from denied networks.
+//! Keeps an isolated task away from the node's own services, from other people's tasks and from denied networks.
 //!
 //! `filter_egress` decides. It sees each packet after routing and address translation, so no spelling
 //! of an address gets past it. But TCP retries a dropped SYN for minutes, so the programs on `connect`
@@ -10,17 +10,17 @@ use aya_ebpf::{
     Global,
     bindings::{__sk_buff, BPF_F_NO_PREALLOC, bpf_sock, bpf_sock_addr},
     helpers::{
-        bpf_sk_cgroup_id, bpf_sk_lookup_tcp, bpf_sk_lookup_udp, bpf_sk_release, bpf_skb_cgroup_id,
-        bpf_skc_to_tcp_sock,
+        bpf_sk_ancestor_cgroup_id, bpf_sk_cgroup_id, bpf_sk_lookup_tcp, bpf_sk_lookup_udp,
+        bpf_sk_release, bpf_skb_ancestor_cgroup_id, bpf_skb_cgroup_id, bpf_skc_to_tcp_sock,
     },
     macros::{cgroup_skb, cgroup_sock_addr, map},
     maps::{HashMap, LpmTrie, lpm_trie::Key},
     programs::{SkBuffContext, SockAddrContext},
 };
 use core::ffi::c_void;
-use headroom_agent_ebpf::network::{DNS_PORT, MAX_NETWORK_ENTRIES, Rule, SocketClass};
+use headroom_agent_ebpf::network::{DNS_PORT, MAX_NETWORK_ENTRIES, MAX_OWNED_CGROUPS, Rule};
 
-use crate::socket::{IPPROTO_TCP, LOOPBACK, Socket, TCP_NOTSENT_LOWAT, is_below};
+use crate::socket::{IPPROTO_TCP, LOOPBACK, MAX_LEVELS, Socket, TCP_NOTSENT_LOWAT};
 
 /// An IPv6 address in network order. IPv4 addresses are mapped into `::ffff:0:0/96`.
 type Address = [u32; 4];
@@ -34,6 +34,11 @@ static NETWORK_RULES: LpmTrie<Address, u8> =
 #[map]
 static HOST_PORTS: HashMap<u16, u8> =
     HashMap::with_max_entries(MAX_NETWORK_ENTRIES, BPF_F_NO_PREALLOC);
+
+/// Whose task each cgroup is, by its ID in the v2 tree.
+#[map]
+static TASK_OWNERS: HashMap<u64, u64> =
+    HashMap::with_max_entries(MAX_OWNED_CGROUPS, BPF_F_NO_PREALLOC);
 
 /// The value of `TCP_NOTSENT_LOWAT` by which Headroom's own listeners admit isolated tasks.
 #[unsafe(no_mangle)]
@@ -63,6 +68,47 @@ struct Tuple {
     destination: Address,
     source_port: u16,
     port: u16,
+}
+
+/// Where a socket was created.
+#[derive(Clone, Copy)]
+struct Origin {
+    cgroup_id: u64,
+    /// 0: in no task.
+    owner: u64,
+}
+
+impl Origin {
+    /// `ancestor` gives the IDs of the cgroup and its ancestors, one for each level from 1 on, and then 0.
+    #[inline(always)]
+    fn new(cgroup_id: u64, mut ancestor: impl FnMut(i32) -> u64) -> Self {
+        for level in 1..=MAX_LEVELS {
+            let id = ancestor(level);
+            if id == 0 {
+                break;
+            }
+            // SAFETY: the kernel frees a deleted entry only after the program has returned.
+            if let Some(owner) = unsafe { TASK_OWNERS.get(id) } {
+                return Self { cgroup_id, owner: *owner };
+            }
+        }
+        Self { cgroup_id, owner: 0 }
+    }
+
+    #[inline(always)]
+    fn of(socket: Socket) -> Self {
+        let mut cgroup = socket.cgroup();
+        Self::new(cgroup.cgroup_id(), |_| {
+            let id = cgroup.cgroup_id();
+            cgroup = cgroup.parent();
+            id
+        })
+    }
+
+    #[inline(always)]
+    const fn admits(self, sender: Self) -> bool {
+        self.cgroup_id == sender.cgroup_id || (self.owner != 0 && self.owner == sender.owner)
+    }
 }
 
 /// What the destination alone says.
@@ -117,10 +163,10 @@ fn receiver<const PROTOCOL: u32>(ctx: *mut c_void, tuple: &Tuple) -> *mut bpf_so
     }
 }
 
-/// Whether the TCP listener admits a task of this cgroup. `None`: nobody listens. The tuple has no
+/// Whether the TCP listener admits this sender. `None`: nobody listens. The tuple has no
 /// source port, or an earlier connection in TIME_WAIT would hide the listener.
 #[inline(always)]
-fn listener_admits(ctx: *mut c_void, tuple: &Tuple, cgroup_id: u64) -> Option<bool> {
+fn listener_admits(ctx: *mut c_void, tuple: &Tuple, sender: Origin) -> Option<bool> {
     let listener = receiver::<IPPROTO_TCP>(ctx, tuple);
     if listener.is_null() {
         return None;
@@ -129,8 +175,7 @@ fn listener_admits(ctx: *mut c_void, tuple: &Tuple, cgroup_id: u64) -> Option<bo
     unsafe {
         let admits = Socket::new(bpf_skc_to_tcp_sock(listener.cast()).cast()).is_some_and(|it| {
             it.field::<u32>(&TCP_NOTSENT_LOWAT) == OPEN_LISTENER.load()
-                || it.cgroup().cgroup_id() == cgroup_id
-                || it.is_lent()
+                || Origin::of(it).admits(sender)
         });
         bpf_sk_release(listener.cast());
         Some(admits)
@@ -173,7 +218,7 @@ fn connect(call: *mut bpf_sock_addr, mut address: Address) -> i32 {
     let Some(own) = (unsafe { Socket::new(bpf_skc_to_tcp_sock(own.cast()).cast()) }) else {
         return PASS;
     };
-    match listener_admits(call.cast(), &tuple, own.cgroup().cgroup_id()) {
+    match listener_admits(call.cast(), &tuple, Origin::of(own)) {
         Some(true) => PASS,
         Some(false) => REFUSE,
         None => {
@@ -217,10 +262,12 @@ fn egress(ctx: &SkBuffContext) -> Option<i32> {
         Destination::Host => {}
     }
     // SAFETY: `packet` is the context.
-    let cgroup_id = unsafe { bpf_skb_cgroup_id(packet) };
+    let sender = unsafe {
+        Origin::new(bpf_skb_cgroup_id(packet), |level| bpf_skb_ancestor_cgroup_id(packet, level))
+    };
     let admits = match protocol {
-        IPPROTO_TCP => listener_admits(packet.cast(), &tuple, cgroup_id),
-        _ => datagram_socket_admits(packet, &tuple, cgroup_id),
+        IPPROTO_TCP => listener_admits(packet.cast(), &tuple, sender),
+        _ => datagram_socket_admits(packet, &tuple, sender),
     };
     // The lookup misses sockets that are bound to a device, so a packet without a receiver is dropped.
     Some(admits.map_or(DROP_QUIETLY, |admits| if admits { PASS } else { REFUSE }))
@@ -228,7 +275,7 @@ fn egress(ctx: &SkBuffContext) -> Option<i32> {
 
 /// A socket that is connected to the sender has asked for its datagrams.
 #[inline(always)]
-fn datagram_socket_admits(packet: *mut __sk_buff, tuple: &Tuple, cgroup_id: u64) -> Option<bool> {
+fn datagram_socket_admits(packet: *mut __sk_buff, tuple: &Tuple, sender: Origin) -> Option<bool> {
     let socket = receiver::<IPPROTO_UDP>(packet.cast(), tuple);
     if socket.is_null() {
         return None;
@@ -236,9 +283,9 @@ fn datagram_socket_admits(packet: *mut __sk_buff, tuple: &Tuple, cgroup_id: u64)
     let is_connected = context!(socket, state) == TCP_ESTABLISHED;
     // SAFETY: `socket` is not used after its release.
     unsafe {
-        let admits = is_connected
-            || bpf_sk_cgroup_id(socket.cast()) == cgroup_id
-            || is_below(socket, SocketClass::Lent);
+        let ancestor = |level| bpf_sk_ancestor_cgroup_id(socket.cast(), level);
+        let admits =
+            is_connected || Origin::new(bpf_sk_cgroup_id(socket.cast()), ancestor).admits(sender);
         bpf_sk_release(socket.cast());
         Some(admits)
     }

@@ -57,7 +57,7 @@ pub struct Traffic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum SocketClass {
-    /// They are paced, and isolated tasks may connect to them.
+    /// They are paced.
     Lent = 1,
     /// A socket stays in the cgroup that created it, also when its task becomes guaranteed.
     Promoted = 2,
@@ -81,6 +81,8 @@ pub enum Rule {
 pub const DNS_PORT: u16 = 53;
 /// Maximum number of entries in each of the network programs' tables.
 pub const MAX_NETWORK_ENTRIES: u32 = 4096;
+/// Maximum number of cgroups whose owner the filter knows. Further tasks do not start.
+pub const MAX_OWNED_CGROUPS: u32 = 32_768;
 
 /// The first two bytes of the loopback addresses at which a container reaches the other services of its job.
 pub const SERVICE_NETWORK: [u8; 2] = [127, 77];

@@ -28,7 +28,7 @@ pub(crate) const IPPROTO_TCP: u32 = 6;
 /// In every network namespace (`LOOPBACK_IFINDEX`).
 pub(crate) const LOOPBACK: u32 = 1;
 /// How many levels of cgroups are searched for a class.
-const MAX_LEVELS: i32 = 8;
+pub(crate) const MAX_LEVELS: i32 = 8;
 
 /// The [`SocketClass`] of cgroups, by their IDs in the v2 tree.
 #[map]

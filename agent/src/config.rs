@@ -193,12 +193,12 @@ pub struct Config {
     pub lent_swap_mib: u32,
     /// The most swap that a task may use, in percent of its memory limit.
     pub task_swap_percent: u32,
-    /// Whether lent tasks from other machines are isolated from the node; `"auto"` means on lend-only nodes.
-    /// `"strict"`: the node only lends, isolates every task, shows only system directories, and runs nothing as root.
+    /// Which lent tasks are isolated from the node. `"auto"`: those of other people, and with `lend_only` the same as
+    /// `"on"`. `"on"`: also those of local users and of the operator. `"strict"`: all, without exceptions. `"off"`: none.
     pub isolation: IsolationMode,
-    /// What isolated tasks don't see, besides homes and `/run`.
+    /// What isolated tasks don't see in system directories, in the two lists below and in a Slurm job's directories.
     pub hidden_paths: Vec<PathBuf>,
-    /// With `isolation = "strict"`: what tasks may read besides system directories, including devices.
+    /// What isolated tasks may read besides system directories, including devices.
     pub readable_paths: Vec<PathBuf>,
     /// Where isolated tasks may write, besides their own directories.
     pub writable_paths: Vec<PathBuf>,
@@ -211,10 +211,12 @@ pub struct Config {
     pub denied_networks: Vec<Subnet>,
     /// Exceptions from the denied networks.
     pub allowed_networks: Vec<Subnet>,
-    /// The users that tasks may run as. Default: all.
+    /// The users that tasks may run as. `"*"` stands for the default. Default: all, but no system account on a node
+    /// that only lends.
     pub allowed_users: Option<Vec<String>>,
-    /// Whether tasks may run as root.
-    pub allow_root: bool,
+    /// Whether tasks may run as root. `true` also allows the other system accounts. Default: yes, unless the node only
+    /// lends.
+    pub allow_root: Option<bool>,
     /// Whether tasks may run in Docker. Default: if they may run as every user, because Docker can.
     pub allow_docker: Option<bool>,
     /// Seconds within which an executor must register, also after a restart of the agent.
@@ -256,6 +258,9 @@ pub struct Config {
     /// Where the settings were read.
     #[serde(skip)]
     pub file: Option<PathBuf>,
+    /// Whether its allocator is on another machine, or one of several. [`Config::with_allocators`] sets it.
+    #[serde(skip)]
+    pub has_remote_allocator: bool,
 }
 
 impl Default for Config {
@@ -310,7 +315,7 @@ impl Default for Config {
             denied_networks: Vec::new(),
             allowed_networks: Vec::new(),
             allowed_users: None,
-            allow_root: true,
+            allow_root: None,
             allow_docker: None,
             executor_registration_timeout_s: 60,
             docker_socket: docker::DEFAULT_SOCKET.into(),
@@ -329,6 +334,7 @@ impl Default for Config {
             package_cache_mib: 10_240,
             log: Log::default(),
             file: None,
+            has_remote_allocator: false,
         }
     }
 }
@@ -550,15 +556,6 @@ impl Config {
             task_percent: self.task_swap_percent,
             lent_bytes: u64::from(self.lent_swap_mib) << 20,
         }
-    }
-
-    /// Who may run on the node.
-    #[must_use]
-    pub fn access(&self) -> NodeAccess {
-        let (users, allow_root) =
-            (self.allowed_users.clone(), self.allow_root && !self.is_strict());
-        let allow_docker = self.allow_docker.unwrap_or(allow_root && users.is_none());
-        NodeAccess { users, allow_root, allow_docker }
     }
 
     fn validate_forecast(&self) -> Result<(), ConfigError> {

@@ -39,7 +39,6 @@ use crate::{
         inspection,
         legacy_outputs::LegacyOutputs,
         sandboxes::{self, SandboxCollector},
-        supervisor::can_isolate,
         write_ahead,
     },
     state::{checkpoint::CheckpointError, identity::IdentityFile},
@@ -147,6 +146,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let members = MemberFile::read(&config)?;
     let allocators = members.allocators().clone();
+    let config = config.with_allocators(&allocators);
     let allocator = allocators.place();
     let listener =
         http::WebListener::open(config.listen.as_deref(), &allocator, &config.state_dir)?;
@@ -164,14 +164,19 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let own_tree = tree.clone();
     let probe = load_probe(&config, tree.as_ref());
-    let network_filter = crate::runtime::containers::load_network_filter(&config, tree.as_ref());
+    let network_filter = crate::runtime::containers::LazyNetworkFilter::new(&config, tree.as_ref());
+    let expects_isolation = config.isolates_everybody() || config.lends_only_with_isolation();
+    let isolation_lack = match &network_filter {
+        Some(filter) if expects_isolation && tree.is_some() => filter.get().err().cloned(),
+        _ => None,
+    };
     // The same program, though its file was replaced since.
     let exe = PathBuf::from("/proc/self/exe");
     let containerizer = Containerizer::new(config.layout(), exe, tree.clone())?
         .with_docker(docker_settings(&config))
         .with_fetch(config.fetch())
         .with_swap(config.swap())
-        .with_network_filter(network_filter.clone().ok().flatten())
+        .with_network_filter(network_filter.clone())
         .with_rotation(config.rotation());
     let launcher = containerizer.clone();
     config.layout().migrate_sandboxes(&identity.agent_id)?;
@@ -207,10 +212,13 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let helpers = Helpers {
         tree: own_tree.clone(),
         meter: meter.clone(),
-        network: network_filter.clone().ok().flatten(),
+        network: network_filter.as_ref().and_then(|filter| filter.for_images()).cloned(),
     };
     let pulls = Arc::new(Pulls::new(&config, helpers.clone()));
-    hello.absences.extend(network_filter.err());
+    if let Some(reason) = isolation_lack.clone() {
+        warn!("{reason}");
+        hello.absences.push(wire::Absence { signal: "network filter".to_owned(), reason });
+    }
     let ports = guard_ports(&config, own_tree.as_ref(), &meter, &mut hello);
     if let Err(error) = crate::sandbox::access::check(&config.state_dir) {
         warn!("{error}");
@@ -245,6 +253,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let recovered = TaskManager::recover(&config, containerizer, &known_as, outputs)?;
     let recovered =
         recovered.with_allocators(&allocators).with_docker_absence(docker_absence.clone());
+    let recovered =
+        recovered.with_enforceable_isolation(own_tree.is_some() && isolation_lack.is_none());
     let (lending_report, finished) =
         node_report::NodeReport::start(config.layout(), hello.hostname.clone(), report.clone())
             .map_err(DaemonError::Thread)?;
@@ -254,7 +264,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         .try_send(meter::Message::Lending(local_lending, lending_switch::describe(local_lending)));
     let journal = recovered.journal().clone();
     let directories = DirectoryProber::new(config.access(), recovered.isolation_policy());
-    metering.cannot_isolate = recovered.isolation_policy().is_allocator_remote && !can_isolate();
+    metering.isolation_lack = isolation_lack.filter(|_| config.lends_only_with_isolation());
     let (gpu_health, gpu_faults) = Health::new(&gpus);
     let has_gpus = !gpus.is_empty();
     let recovered = recovered.with_gpus(GpuTable::new(gpus, gpu_faults.clone()));

@@ -133,8 +133,8 @@ pub struct Meter {
     lends_only: bool,
     /// The machine's usage is not this node's, and nothing is lent that would depend on it.
     hides_usage: bool,
-    /// Lent tasks have to be isolated here, and would all fail to start.
-    pub(crate) cannot_isolate: bool,
+    /// Set if lent tasks have to be isolated here, and would all fail to start.
+    pub(crate) isolation_lack: Option<String>,
     /// Why the node takes no new tasks until the agent stops.
     refusing_work: Option<&'static str>,
     reclaim: Switch,
@@ -190,7 +190,7 @@ impl Meter {
             local_lending: Default::default(),
             is_below_floor: false,
             lends_only: config.lend_only,
-            cannot_isolate: false,
+            isolation_lack: None,
             refusing_work: None,
             reclaim: config.reclaim,
             lent_give_way,

@@ -114,6 +114,7 @@ pub struct TaskManager {
     results_kept_s: u64,
     allocators: headroom_client::Allocators,
     access: NodeAccess,
+    access_of_running: NodeAccess,
     isolation: IsolationPolicy,
     image_refusal: Option<&'static str>,
     has_package_cache: bool,
@@ -169,9 +170,12 @@ impl TaskManager {
             sessions,
             node: Node { agent_id: agent_id.clone(), hostname: node::hostname(config), port },
             pids_limit: config.pids_limit,
-            results_kept_s: config.gc_delay_s,
+            results_kept_s: config
+                .gc_delay_s
+                .max(headroom_agent_core::retention::UNSENT_RESULTS.as_secs()),
             allocators: Default::default(),
             access: config.access(),
+            access_of_running: config.access_by_settings(),
             isolation: IsolationPolicy::new(config),
             image_refusal: config.image_refusal(),
             node_environment: node_environment::NodeEnvironment::new(config),

@@ -13,6 +13,7 @@ pub mod metrics;
 pub mod operator;
 pub(crate) mod pools;
 pub(crate) mod reflection;
+pub(crate) mod secrets;
 pub(crate) mod store;
 mod user_share;
 pub(crate) mod web_ui;

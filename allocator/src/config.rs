@@ -194,7 +194,7 @@ impl Default for Config {
             store_credentials: None,
             store_adopt: None,
             store_user_mib: 64 << 10,
-            store_retention: Duration::from_secs(7 * 86_400),
+            store_retention: Duration::from_secs(30 * 86_400),
             advertise: None,
             session_timeout: Duration::from_secs(10),
             step: settings.step,

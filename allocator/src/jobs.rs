@@ -12,6 +12,7 @@ pub(crate) mod overview;
 pub(crate) mod queue;
 pub mod records;
 pub mod results_of;
+pub(crate) mod secrets;
 pub mod spec;
 pub mod submission;
 pub(crate) mod usage;
@@ -203,6 +204,15 @@ impl Jobs {
         self.engine.job(self.credentials.job_of(fingerprint)?)
     }
 
+    /// Whether the tasks of such a job would get their secrets now.
+    pub(crate) fn check_secrets(
+        &self,
+        job: &Summary,
+        state: &State,
+    ) -> Result<(), secrets::Unavailable> {
+        secrets::variables(job, &state.access, self.credentials.cluster_key()).map(drop)
+    }
+
     pub(crate) fn worker_ticket(&self, job: &Job) -> Option<String> {
         self.credentials.worker_ticket(job)
     }
@@ -265,6 +275,9 @@ impl Jobs {
                     self.engine.report_command(order.framework, command);
                     if let Some(job) = self.engine.of_framework(order.framework) {
                         launch::add_context(order, job, self.credentials.issue(job));
+                        let key = self.credentials.cluster_key();
+                        let access = &machine.state().access;
+                        launch::add_secrets(order, secrets::variables(job.summary(), access, key));
                     }
                 }
                 Effect::Note(Fact::Ended(ended)) if ended.status.reason == Reason::Preempted => {

@@ -2,6 +2,7 @@
 
 pub(crate) mod bucket;
 pub(crate) mod candidacy;
+pub(crate) mod ensemble_acls;
 pub mod history;
 pub(crate) mod lease;
 pub(crate) mod peers;

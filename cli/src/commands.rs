@@ -5,8 +5,8 @@ use clap::Subcommand;
 use crate::{
     agent, agents, allocator, completions, cp, doctor, down, events, exec, forward, frameworks,
     gang, inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
-    owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run, secure, simulate,
-    slurm, spark, top, up, usage, wait, why, yarn,
+    owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run, secret, secure,
+    simulate, slurm, spark, top, up, usage, wait, why, yarn,
 };
 
 #[derive(Debug, Subcommand)]
@@ -25,6 +25,7 @@ pub(crate) enum Command {
     Grant(members::GrantArgs),
     Revoke(members::RevokeArgs),
     Token(members::TokenArgs),
+    Secret(secret::SecretArgs),
     Secure(secure::SecureArgs),
     Proxy(proxy::ProxyArgs),
     /// Print the cluster's CA certificate, for HTTPS clients

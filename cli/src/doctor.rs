@@ -140,7 +140,8 @@ pub(crate) async fn doctor(args: &DoctorArgs, output: Output) -> Result<u8, Fail
         .chain(has_slices.then(systemd))
         .chain(gpus())
         .chain(isolation::isolation(&config))
-        .chain(isolation::strictness(&config))
+        .chain(isolation::hidden_files(&config))
+        .chain(isolation::accounts(&config))
         .chain(unreadable)
         .collect();
     trials::mark_dependents(&mut findings);
@@ -283,6 +284,9 @@ fn settings(args: &DoctorArgs) -> (Config, Option<Finding>) {
         }
     };
     config.docker_socket = args.docker_socket.clone().unwrap_or(config.docker_socket);
+    if let Ok(members) = headroom_agent::link::membership::MemberFile::read(&config) {
+        config = config.with_allocators(members.allocators());
+    }
     (config, unreadable)
 }
 

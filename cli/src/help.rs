@@ -85,6 +85,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("grant", "Set the rights of a user or framework"),
             ("revoke", "Revoke keys, rights or an invitation"),
             ("token", "Manage tokens for frameworks"),
+            ("secret", "Store secrets for your jobs"),
             ("secure", "Require authentication from other machines"),
             ("proxy", "Let plain HTTP clients reach a closed cluster"),
             ("ca", "Print the cluster's certificate"),

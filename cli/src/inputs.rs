@@ -1,6 +1,7 @@
 //! The files that a job takes along from this machine.
 
 pub(crate) mod folder;
+mod ignore_rules;
 pub(crate) mod store;
 pub(crate) mod upload;
 

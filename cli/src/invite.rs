@@ -28,7 +28,7 @@ Examples:
   headroom invite --person alice --operator
 
 Without flags for rights, a known person keeps theirs. A new one may see all tasks, use all roles,
-and run tasks as the user of the same name.")]
+and run tasks as the user of the same name or of --user. They need no account on the nodes.")]
 pub(crate) struct InviteArgs {
     /// Invite another allocator, which gets the cluster's key
     #[arg(long, conflicts_with = "person")]
@@ -48,6 +48,9 @@ pub(crate) struct InviteArgs {
     lend_only: bool,
     #[command(flatten)]
     rights: Rights,
+    /// Let the person have the jobs, logs and results of a revoked holder of the name
+    #[arg(long, requires = "person")]
+    inherit: bool,
     /// Listen for members at this address [default: this machine's address]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -73,6 +76,7 @@ impl InviteArgs {
             count: self.count.unwrap_or_default(),
             valid_for_s: self.valid_for.map_or(0, |time| time.as_secs().max(1)),
             lend_only: self.lend_only,
+            inherit: self.inherit,
         }
     }
 
@@ -87,8 +91,13 @@ impl InviteArgs {
             return given.map_or(Ok((None, None)), |_| Err(needless()));
         };
         let before = rights::current(&members::state(client, ACTION).await?, name);
-        let default = (given.is_none() && before.is_none()).then(|| rights::of_new_person(name));
-        Ok((before, given.or(default.transpose()?)))
+        let now = match given {
+            _ if before.is_none() && self.rights.names_only_users() => {
+                Some(rights::of_new_person(name, given.map(|grant| grant.users))?)
+            }
+            given => given,
+        };
+        Ok((before, now))
     }
 }
 
@@ -159,11 +168,7 @@ pub(crate) async fn invite(
     };
     let rights = args.person.as_ref().zip(now.as_ref());
     let rights = rights.map(|(name, now)| rights::report(name, before.as_ref(), now));
-    output.either(&invited, || describe(args, &invited, rights))?;
-    if let Some(name) = &args.person {
-        members::inheritance::warn(name, client).await;
-    }
-    Ok(())
+    output.either(&invited, || describe(args, &invited, rights))
 }
 
 async fn create(

@@ -63,6 +63,7 @@ mod reserve;
 mod retry;
 mod roles;
 mod run;
+mod secret;
 mod secure;
 mod sign_in;
 mod signals;
@@ -75,6 +76,7 @@ mod status;
 mod symlinks;
 mod table;
 mod task_lookup;
+mod text_file;
 mod this_machine;
 mod top;
 mod trial;
@@ -281,6 +283,7 @@ async fn ask(mut command: Command, address: &Allocators, output: Output) -> Resu
         Command::Grant(args) => members::grant(args, &client, output).await?,
         Command::Revoke(args) => members::revoke(args, &client, output).await?,
         Command::Token(args) => members::token(args, &client, output).await?,
+        Command::Secret(args) => secret::secret(args, &client, output).await?,
         Command::Secure(args) => secure::secure(args, &client, output).await?,
         Command::Ca => members::authority(&client, output).await?,
         Command::Ps(args) => ps::ps(args, &client, output).await?,

@@ -1,6 +1,5 @@
 //! `headroom members`, `token`, `grant`, `revoke`, `ca` and `key`: who is let in, and what they may do.
 
-pub(crate) mod inheritance;
 mod key;
 pub(crate) mod rights;
 mod rows;
@@ -43,6 +42,9 @@ enum TokenCommand {
         name: String,
         #[command(flatten)]
         rights: Rights,
+        /// Let the token have the jobs, logs and results of a revoked holder of the name
+        #[arg(long)]
+        inherit: bool,
     },
     /// List tokens
     List,
@@ -94,7 +96,9 @@ pub(crate) async fn token(
     output: Output,
 ) -> Result<(), Failure> {
     match &args.command {
-        TokenCommand::Create { name, rights } => create_token(name, rights, client, output).await,
+        TokenCommand::Create { name, rights, inherit } => {
+            create_token(name, rights, *inherit, client, output).await
+        }
         TokenCommand::List => list(client, output, Some("token")).await,
         TokenCommand::Revoke { name } => revoke_access(name, client, output).await,
     }
@@ -103,6 +107,7 @@ pub(crate) async fn token(
 async fn create_token(
     name: &str,
     rights: &Rights,
+    inherit: bool,
     client: &Client,
     output: Output,
 ) -> Result<(), Failure> {
@@ -116,12 +121,12 @@ async fn create_token(
         fingerprint: secret.fingerprint().to_string(),
         key_fingerprint: key.fingerprint().to_string(),
         grant: rights.grant(),
+        inherit,
     };
     let made = client.access().create_token(request).await;
     made.map_err(|status| client.failure(ACTION, &status, Subject::Nothing))?;
     let now = rights.grant().or_else(|| before.clone()).unwrap_or_default();
     note(rights::report(name, before.as_ref(), &now));
-    inheritance::warn(name, client).await;
     output.json(&Credential { principal: name, secret: secret.reveal() })
 }
 

@@ -15,6 +15,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::client::{Subject, Translate as _};
+use headroom_allocator::state::registry::KeyFile;
+
 use crate::failure::Failure;
 use crate::members::{Row, rows};
 use crate::output::Output;
@@ -46,6 +48,24 @@ Examples:
 pub(crate) struct RegistryArgs {
     #[command(subcommand)]
     action: Action,
+    /// For a zk:// URL of a closed cluster: its key, from `headroom key save` [default: that of this machine's allocator]
+    #[arg(long, global = true, value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+impl RegistryArgs {
+    fn key(&self) -> Result<Option<KeyFile>, Failure> {
+        if let Some(file) = &self.key {
+            let missing = || Failure::Usage(format!("--key: there is no file {}", file.display()));
+            return KeyFile::load(file).map_err(unusable)?.ok_or_else(missing).map(Some);
+        }
+        let state_dir = match &self.action {
+            Action::Copy { files: Some(dir), .. }
+            | Action::Copy { from: Place::Directory(dir), .. } => dir.clone(),
+            _ => crate::state_dirs::default_state_dir().join("allocator"),
+        };
+        Ok(KeyFile::of_allocator(&state_dir))
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -100,7 +120,7 @@ pub(crate) async fn registry(
             (file, summary, report)
         }
         Action::Check { place, without_files } => {
-            let summary = transfer::check(place).await.map_err(unusable)?;
+            let summary = transfer::check(place, args.key()?.as_ref()).await.map_err(unusable)?;
             let report = if *without_files {
                 FileReport::default()
             } else {
@@ -113,7 +133,8 @@ pub(crate) async fn registry(
             let source = from.existing_files().or_else(|| of_ensemble.clone());
             let options =
                 CopyOptions { replace: *replace, with_files: !without_files && source.is_some() };
-            let summary = transfer::copy(from, to, options).await.map_err(unusable)?;
+            let summary =
+                transfer::copy(from, to, options, args.key()?.as_ref()).await.map_err(unusable)?;
             let wanted = wanted_from(from, &summary)?;
             let report = if *without_files {
                 FileReport::default()
@@ -256,10 +277,7 @@ impl Restored {
             }
             None => {}
         }
-        text += &section(
-            "These have access or rights again; `headroom revoke` those that were revoked after the backup:",
-            &self.returning,
-        );
+        text += &section("These have access or rights again:", &self.returning);
         text + &section(
             "These are not in the backup, and need a new invitation or token:",
             &self.lost,

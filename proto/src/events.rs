@@ -12,6 +12,7 @@ pub const TASK_PREEMPTED: &str = "task.preempted";
 pub const TASK_INTERRUPTED: &str = "task.interrupted";
 pub const CHECKPOINT_FAILED: &str = "checkpoint.failed";
 pub const CHECKPOINT_SKIPPED: &str = "checkpoint.skipped";
+pub const RESULT_EXPIRED: &str = "result.expired";
 pub const RESULT_REFUSED: &str = "result.refused";
 pub const RESULT_LOST: &str = "result.lost";
 pub const STORE_FAILING: &str = "store.failing";
@@ -25,7 +26,7 @@ pub const GUARD_LIMITED: &str = "guard.limited";
 pub const GUARD_LIFTED: &str = "guard.lifted";
 pub const EVENTS_GAP: &str = "events.gap";
 
-pub const KINDS: [&str; 22] = [
+pub const KINDS: [&str; 23] = [
     JOB_STARTED,
     JOB_SUCCEEDED,
     JOB_FAILED,
@@ -37,6 +38,7 @@ pub const KINDS: [&str; 22] = [
     CHECKPOINT_FAILED,
     CHECKPOINT_SKIPPED,
     RESULT_REFUSED,
+    RESULT_EXPIRED,
     RESULT_LOST,
     STORE_FAILING,
     STORE_RECOVERED,

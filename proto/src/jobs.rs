@@ -33,6 +33,10 @@ pub const HOME_GRANTS_VARIABLE: &str = "HEADROOM_HOME_GRANTS";
 pub const JOB_ADDRESS_VARIABLE: &str = "HEADROOM_JOB_ADDRESS";
 /// The fingerprint of the cluster's key, a dot, and `JobContext.secret`.
 pub const JOB_TOKEN_VARIABLE: &str = "HEADROOM_JOB_TOKEN";
+/// The names of a job's secrets, with commas. Clients take it for the default, so a job passes them on to its children.
+pub const SECRETS_VARIABLE: &str = "HEADROOM_SECRETS";
+/// Clients take it for the default of `Job.opens_all_jobs`.
+pub const MANAGE_JOBS_VARIABLE: &str = "HEADROOM_MANAGE_JOBS";
 /// Maximum number of nodes that a job names because they have its directories.
 pub const MAX_DIRECTORY_NODES: usize = 1_000;
 /// Maximum length of `ListJobNodesRequest.other_directories`.

@@ -1,4 +1,4 @@
-# In the form that `nvidia-ctk cdi generate` writes, for the imitation of a driver in /mnt/driver.
+# In the form that `nvidia-ctk cdi generate` writes, for the imitation of a driver in /usr/local/src/driver.
 ---
 cdiVersion: 0.5.0
 containerEdits:
@@ -19,10 +19,10 @@ containerEdits:
     hostPath: /run/nvidia-persistenced/socket
     options: [ro, nosuid, nodev, bind, noexec]
   - containerPath: /usr/bin/nvidia-smi
-    hostPath: /mnt/driver/nvidia-smi
+    hostPath: /usr/local/src/driver/nvidia-smi
     options: [ro, nosuid, nodev, bind]
   - containerPath: /usr/lib64/libcuda.so.550.54
-    hostPath: /mnt/driver/libcuda.so.550.54
+    hostPath: /usr/local/src/driver/libcuda.so.550.54
     options: [ro, nosuid, nodev, bind]
 devices:
 - containerEdits:

@@ -1,5 +1,5 @@
 # The configuration and the commands of a team's Hadoop, whose daemons run on the machine `allocator`.
-export JAVA_HOME=/mnt/hadoop/java HADOOP_CONF_DIR=/mnt/team-conf
+export JAVA_HOME=/usr/local/src/hadoop/java HADOOP_CONF_DIR=/mnt/team-conf
 
 # site FILE NAME=VALUE...
 site() {
@@ -20,7 +20,7 @@ configure() {
     # Maven's jars lack the web pages of HDFS, whose folders its daemons look for in the classpath.
     install -d "$HADOOP_CONF_DIR"/webapps/{hdfs,datanode,static}
     install -d -o eve $team
-    ln -sfn /mnt/hadoop/hadoop $team/hadoop
+    ln -sfn /usr/local/src/hadoop/hadoop $team/hadoop
     printf '#!/bin/sh\nfor host; do echo /rack1; done\n' > $team/topology.sh
     printf '#!/bin/sh\n' > $team/health.sh
     chmod +x $team/*.sh

@@ -67,8 +67,45 @@ CASES = [
         r"""create top sub/top build/a sub/build/a sub/build/a.key lib/build x/y/z.log x/keep.log a1 ab '#a' .env
         printf '%s\r\n' '# .env' /top build/ '*.key ' 'x/**/*.log' '!keep.log' 'a[!b-z]' '\#a' > .gitignore
         echo '!build/' > sub/.gitignore; mkfifo pipe; sent --dir .""",
-        ".env .gitignore ab lib/build sub/.gitignore sub/build/a sub/top x/keep.log",
-        ("leaves out #a, a1, build/, pipe, sub/build/a.key, top, x/y/z.log;",),
+        ".gitignore ab lib/build sub/.gitignore sub/build/a sub/top x/keep.log",
+        ("leaves out #a, .env, a1, build/, pipe, sub/build/a.key, top, x/y/z.log;",),
+    ),
+    Case(
+        "the rules above a folder count up to the top of its repository, as they do for Git",
+        r"""echo '*.py' > .gitignore; mkdir repo; cd repo; git init -q
+        create ml/train/{a.py,key.pem,kept.pem,top,local,'{a,b}',b,logs/1,deep/top}; echo local > .git/info/exclude
+        printf '*.pem\n/top\nml/train/top\n{a,b}\n' > .gitignore; printf 'logs/\n!kept.pem\n' > ml/.gitignore
+        cd ml/train; sent --dir .; git ls-files --others --exclude-standard | sort""",
+        "a.py b deep/top kept.pem a.py b deep/top kept.pem",
+        ("leaves out key.pem, local, logs/, top, {a,b};",),
+    ),
+    Case(
+        "a folder that its repository ignores is sent if it is named",
+        r"""git init -q; printf 'build/\n*.o\n' > .gitignore; create build/x/{a.o,.env}; sent --dir build/x""",
+        "a.o",
+        ("leaves out .env;",),
+    ),
+    Case(
+        "the usual files with secrets are sent only if they are tracked, excepted or uploaded",
+        r"""create .env .env.example .env.test .ssh/id .aws/credentials sub/.netrc a; sent --dir .
+        git init -q; git add .env.example; echo '!.env.test' > .gitignore; sent --dir . --upload .env""",
+        "a .env .env.example .env.test .gitignore a",
+        ("leaves out .aws/, .env, .env.example, .env.test, .ssh/, sub/.netrc;",),
+    ),
+    Case(
+        "a .gitignore counts in UTF-16, with a byte order mark, and with a comment in Latin-1",
+        r"""create {a,b,c}/secret.txt; printf 'secret.txt\r\n' | iconv -t UTF-16 > a/.gitignore
+        printf '\xef\xbb\xbfsecret.txt\n' > b/.gitignore; printf '# \xe4\nsecret.txt\n' > c/.gitignore; sent --dir .""",
+        "a/.gitignore b/.gitignore c/.gitignore",
+        ("leaves out a/secret.txt, b/secret.txt, c/secret.txt;",),
+    ),
+    Case(
+        "a linked working tree has the rules of its repository",
+        """git init -q main; cd main; echo secret > .git/info/exclude
+        git -c user.name=a -c user.email=a@b commit -q --allow-empty -m first; git worktree add -q ../linked
+        cd ../linked; create secret a; sent --dir .""",
+        "a",
+        ("leaves out secret;",),
     ),
     Case(
         "uploads add what the folder lacks",

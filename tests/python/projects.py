@@ -9,7 +9,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-WHEELS = "/mnt/client/wheels"
+WHEELS = "/usr/local/src/client/wheels"
 PYPROJECT = """
 [project]
 name = "model"
@@ -54,7 +54,7 @@ class Projects(unittest.TestCase):
 
     def test_the_project_of_a_lock_file_is_that_of_each_snapshot(self) -> None:
         folder = self.project({"pyproject.toml": PYPROJECT, "src/model/__init__.py": ""})
-        lock = ["/mnt/client/venv/bin/uv", "lock", "--quiet", "--no-index", "--find-links", WHEELS]
+        lock = ["/usr/local/src/client/venv/bin/uv", "lock", "--quiet", "--no-index", "--find-links", WHEELS]
         subprocess.run(lock, cwd=folder, check=True)
         for value in ("1", "2"):
             (folder / "src/model/__init__.py").write_text(f"import numpy; VALUE = {value}")

@@ -28,10 +28,10 @@ impl ImageRegistries {
         installed: &[(&Path, &str)],
     ) -> Option<(ReferenceCluster, Self)> {
         needs!(Busybox, DockerRegistry, OpenSsl, Python, Skopeo, Umoci);
-        let tests = [(Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests")];
+        let tests = [(Path::new(env!("CARGO_MANIFEST_DIR")), "/usr/local/src/tests")];
         let cluster = ReferenceCluster::new(node_count, &[&tests, installed].concat())?;
         let servers = cluster.operator().spawn(&format!(
-            "echo '{USER}:{HASH}' > users; exec bash /mnt/tests/images/registries.sh {AUTH}"
+            "echo '{USER}:{HASH}' > users; exec bash /usr/local/src/tests/images/registries.sh {AUTH}"
         ));
         cluster
             .operator()
@@ -51,29 +51,32 @@ impl ImageRegistries {
             "https://index.docker.io/v1/": {"auth": AUTH},
         }});
         cluster.laptop.shell("ann").out(&format!(
-            "echo . /mnt/tests/images/profile.sh >> .profile; mkdir login; echo '{login}' > login/config.json"
+            "echo . /usr/local/src/tests/images/profile.sh >> .profile; mkdir login; echo '{login}' > login/config.json"
         ));
         Some((cluster, Self { _servers: servers }))
     }
 
-    /// With both nodes, the image `python:3.11`, and in `/mnt` what `cargo xtask test images` has installed.
+    /// With both nodes, the image `python:3.11`, and in `/usr/local/src` what `cargo xtask test images` has installed.
     ///
     /// # Panics
     /// No cluster can run here.
     #[must_use]
     pub fn with_python() -> (ReferenceCluster, Self) {
         let dirs = [
-            ("PYTHON_IMAGE", "/mnt/python"),
-            ("PYTHON_CLIENT", "/mnt/client"),
-            ("OTHER_PYTHON", "/mnt/other"),
+            ("PYTHON_IMAGE", "/usr/local/src/python"),
+            ("PYTHON_CLIENT", "/usr/local/src/client"),
+            ("OTHER_PYTHON", "/usr/local/src/other"),
         ]
         .map(|(name, path)| Some((std::env::var_os(format!("HEADROOM_{name}"))?, path)));
         let mut installed: Vec<_> =
             dirs.iter().flatten().map(|(dir, path)| (Path::new(dir), *path)).collect();
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        installed.push((&sources, "/mnt/headroom"));
+        installed.push((&sources, "/usr/local/src/headroom"));
         let (mut cluster, registries) = Self::start(&installed).expect("this needs root");
-        cluster.laptop.shell("ann").out("cp -r /mnt/python/oci .; push python library/python:3.11");
+        cluster
+            .laptop
+            .shell("ann")
+            .out("cp -r /usr/local/src/python/oci .; push python library/python:3.11");
         cluster.claimed_cpus = 5;
         cluster.join_both("");
         (cluster, registries)

@@ -59,6 +59,12 @@ impl Machine {
         Shell { machine: self, user }
     }
 
+    /// What its allocator or agent has logged.
+    #[must_use]
+    pub fn daemon_log(&self) -> String {
+        fs::read_to_string(self.workspace.path().join("daemon.log")).expect("a log")
+    }
+
     /// Makes this a server on which neither is installed.
     pub fn hide_java_and_python(&self) {
         self.shell("root").out(

@@ -81,8 +81,8 @@ impl ReferenceCluster {
         Some(cluster)
     }
 
-    /// `installed`: directories of the real machine, each with the path below `/home` or `/mnt` at which the
-    /// cluster's machines have it.
+    /// `installed`: directories of the real machine, each with the path below `/home`, `/mnt` or `/usr/local/src` at
+    /// which the cluster's machines have it. Isolated tasks see only the last one.
     #[must_use]
     pub fn without_nodes(installed: &[(&Path, &str)]) -> Option<Self> {
         Self::new(2, installed)
@@ -250,7 +250,9 @@ impl ReferenceCluster {
             .sum()
     }
 
-    fn join_line(&self, invitation_flags: &str) -> String {
+    /// The command with which somebody joins.
+    #[must_use]
+    pub fn join_line(&self, invitation_flags: &str) -> String {
         self.operator().out(&format!(
             "headroom invite {invitation_flags} | grep '| .*headroom join' | sed 's/sudo //'"
         ))
@@ -263,12 +265,21 @@ impl ReferenceCluster {
 
     /// Joins `nodes[node]`, or restarts its agent. Its state is in `/srv/state`.
     pub fn join(&mut self, node: usize, settings: &str) {
+        self.join_by_invitation(node, "--lend-only", settings);
+    }
+
+    /// The same for a node that also offers guaranteed resources.
+    pub fn join_with_guarantees(&mut self, node: usize, settings: &str) {
+        self.join_by_invitation(node, "", settings);
+    }
+
+    fn join_by_invitation(&mut self, node: usize, invitation_flags: &str, settings: &str) {
         let machine = &self.nodes[node];
         let root = machine.shell("root");
         if self.agents[node].take().is_none() {
             root.out(&format!(
                 "{} --no-start --state-dir /srv/state",
-                self.join_line("--lend-only")
+                self.join_line(invitation_flags)
             ));
         }
         let beside_others = match self.sizes.get(node) {
@@ -322,7 +333,7 @@ fn accounts_and_hosts(
     files.map(|(name, text)| (shared.write(name, &text), Path::new("/etc").join(name))).into()
 }
 
-/// Makes `/home` and `/mnt` in `disk`. The homes are open to all, so that only isolation hides them.
+/// Makes `/home`, `/mnt` and `/usr/local/src` in `disk`. The homes are open to all, so that only isolation hides them.
 fn user_files(disk: &Path, installed: &[(&Path, &str)]) -> Vec<(PathBuf, PathBuf)> {
     let create = |path: &str| {
         let dir = disk.join(&path[1..]);
@@ -332,7 +343,8 @@ fn user_files(disk: &Path, installed: &[(&Path, &str)]) -> Vec<(PathBuf, PathBuf
     for (name, uid) in USERS {
         chown(create(&format!("/home/{name}")), Some(uid), Some(GROUP)).expect("an owner");
     }
-    let mut binds = Vec::from(["/home", "/mnt"].map(|path| (create(path), path.into())));
+    let mut binds =
+        Vec::from(["/home", "/mnt", "/usr/local/src"].map(|path| (create(path), path.into())));
     for (from, to) in installed {
         create(to);
         binds.push((from.into(), to.into()));

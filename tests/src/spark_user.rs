@@ -67,7 +67,7 @@ impl SparkUser {
     pub fn push_images(&self, cluster: &ReferenceCluster) {
         let [(_, spark), (java, _), (python, _)] = &self.tools;
         let line = format!(
-            "bash /mnt/tests/spark/images.sh {spark} {} {}",
+            "bash /usr/local/src/tests/spark/images.sh {spark} {} {}",
             java.display(),
             python.display()
         );

@@ -12,7 +12,7 @@ use crate::{Json, LONG, ReferenceCluster, Shell, Started, wait_for, wait_until};
 
 /// Names what `tests/hadoop/install.sh` has made. `cargo xtask test yarn` sets it.
 const INSTALLED: &str = "HEADROOM_TEAM_HADOOP";
-const PROFILE: &str = ". /mnt/hadoop-tests/profile.sh";
+const PROFILE: &str = ". /usr/local/src/hadoop-tests/profile.sh";
 /// Those of the two ResourceManagers' REST APIs.
 const WEB_PORTS: [u16; 2] = [8088, 8188];
 
@@ -28,7 +28,7 @@ impl<'a> TeamHadoop<'a> {
     pub const CONF: &'static str = "/mnt/team-conf";
     /// Flags of `headroom yarn up --join` that send Java and Hadoop through the store.
     pub const ARCHIVES: &'static str =
-        "--archive /mnt/hadoop/hadoop.tar --archive /mnt/hadoop/java.tar";
+        "--archive /usr/local/src/hadoop/hadoop.tar --archive /usr/local/src/hadoop/java.tar";
 
     /// What the cluster has to be started with.
     ///
@@ -38,7 +38,7 @@ impl<'a> TeamHadoop<'a> {
     pub fn installed() -> [(PathBuf, &'static str); 2] {
         let installed = env::var_os(INSTALLED).expect("cargo xtask test yarn sets it");
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("hadoop");
-        [(installed.into(), "/mnt/hadoop"), (scripts, "/mnt/hadoop-tests")]
+        [(installed.into(), "/usr/local/src/hadoop"), (scripts, "/usr/local/src/hadoop-tests")]
     }
 
     /// Writes the configuration, and starts no daemon. `properties`: more for `yarn-site.xml`, as `NAME=VALUE ...`.

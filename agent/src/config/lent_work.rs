@@ -5,10 +5,13 @@ use crate::{config::names::MAX_ATTRIBUTES, runtime::network::MAX_POLICY_ENTRIES}
 use clap::ValueEnum;
 use headroom_agent_core::lending_hours::Hours;
 use headroom_allocator_core::allowed_users::PREFIX;
+use headroom_client::discovery::Allocators;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
+    io,
+    net::{SocketAddr, ToSocketAddrs as _, UdpSocket},
     ops::RangeInclusive,
     path::{Component, Path, PathBuf},
 };
@@ -23,16 +26,18 @@ const MAX_SHUTDOWN_S: u64 = 75;
 const MAX_SOCKETS: u32 = 1 << 20;
 const MAX_PERIODS: usize = 256;
 
-/// Whether lent tasks from other machines are isolated from the node.
+/// Which lent tasks are isolated from the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum IsolationMode {
-    /// On a node that only lends
+    /// Those of other people; on a node that only lends, the same as on
     #[default]
     Auto,
+    /// Also those of local users and of the operator
     On,
+    /// None
     Off,
-    /// Every task, with only system directories, and none as root
+    /// All, without exceptions, and none runs as root
     Strict,
 }
 
@@ -63,6 +68,13 @@ impl Config {
     #[must_use]
     pub const fn is_strict(&self) -> bool {
         matches!(self.isolation, IsolationMode::Strict)
+    }
+
+    /// Notes where the node's allocators are. Users of their machines are not local here, unless it is this one.
+    #[must_use]
+    pub fn with_allocators(self, allocators: &Allocators) -> Self {
+        let is_local = allocators.is_one() && is_this_machine(&allocators.place());
+        Self { has_remote_allocator: !is_local, ..self }
     }
 
     /// `None`: the node lends at all hours.
@@ -145,9 +157,9 @@ impl Config {
             }
         }
         match &self.task_ca_file {
-            Some(file) if !file.is_absolute() || !self.shows_to_tasks(file) => {
+            Some(file) if !file.is_absolute() => {
                 let reason = format!(
-                    "tasks do not see {}; name a whole path such as /etc/ssl/certs/ca-certificates.crt",
+                    "{} is not a whole path such as /etc/ssl/certs/ca-certificates.crt",
                     file.display()
                 );
                 Err(("task_ca_file", reason))
@@ -161,12 +173,19 @@ impl Config {
             let reason = "Docker containers can run as root, which isolation = \"strict\" forbids; remove one";
             return Err(("allow_docker", reason.into()));
         }
-        if !self.is_strict() && !self.readable_paths.is_empty() {
-            let reason = "it applies only with isolation = \"strict\"; set that, or remove it";
-            return Err(("readable_paths", reason.into()));
-        }
         Ok(())
     }
+}
+
+/// Whether `HOST:PORT` is an address of this machine. Sends nothing.
+fn is_this_machine(place: &str) -> bool {
+    let is_own = |address: SocketAddr| -> io::Result<bool> {
+        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.connect(address)?;
+        let source = socket.local_addr()?.ip();
+        Ok(source == address.ip() || source.is_loopback())
+    };
+    place.to_socket_addrs().is_ok_and(|mut all| all.any(|one| is_own(one).unwrap_or(false)))
 }
 
 /// A setting's name, and what is wrong with it.
@@ -215,7 +234,7 @@ fn check_paths(hidden: &[PathBuf], writable: &[PathBuf]) -> Checked {
 fn check_access(access: &NodeAccess, attributes: &BTreeMap<String, String>) -> Checked {
     let is_odd = |c: char| c == ',' || c.is_control();
     let is_name = |user: &str| (1..=MAX_USER_BYTES).contains(&user.len()) && !user.contains(is_odd);
-    if let Some(user) = access.users.iter().flatten().find(|user| !is_name(user)) {
+    if let Some(user) = access.listed().iter().find(|user| !is_name(user)) {
         let reason = format!("{user:?} is no user's name or number; write [\"alice\", \"bob\"]");
         return Err(("allowed_users", reason));
     }
@@ -236,7 +255,13 @@ fn check_access(access: &NodeAccess, attributes: &BTreeMap<String, String>) -> C
 
 #[cfg(test)]
 mod tests {
-    use super::super::Config;
+    use super::*;
+
+    #[test]
+    fn loopback_is_this_machine() {
+        assert!(is_this_machine("127.0.0.1:5050") && is_this_machine("127.0.1.1:5050"));
+        assert!(!is_this_machine("no port"));
+    }
 
     #[test]
     fn bad_settings_are_refused_by_name() {
@@ -255,14 +280,5 @@ mod tests {
             let found = config.validate().expect_err(settings).to_string();
             assert!(found.contains(error), "{found}");
         }
-    }
-
-    #[test]
-    fn who_keeps_users_out_keeps_docker_out_unless_they_say_otherwise() {
-        let has_docker = |settings| {
-            toml::from_str::<Config>(settings).expect("settings").access().check_docker().is_ok()
-        };
-        assert!(has_docker("") && has_docker("allow_root = false\nallow_docker = true"));
-        assert!(!has_docker("allow_root = false") && !has_docker("allowed_users = ['a']"));
     }
 }

@@ -148,7 +148,7 @@ impl Config {
     #[must_use]
     pub const fn guards_ports(&self) -> bool {
         self.lend_only
-            || self.isolates()
+            || self.isolates_everybody()
             || !self.owner_ports.is_empty()
             || self.lent_sockets_limit.is_some()
     }

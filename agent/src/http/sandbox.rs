@@ -84,7 +84,7 @@ impl SandboxPath {
         if *principal != Principal::Operator {
             let uid = fstat(&root).map_err(|source| fault(path, source))?.st_uid;
             let owner = Account { name: &users::name_of(uid), uid: Some(uid) };
-            let owner = Owner { user: owner, principal: "" };
+            let owner = Owner { user: owner, principal: "", lineage: Default::default() };
             principal.may(Action::Own(Thing::Task(executor), owner))?;
         }
         Ok(Self { asked: path.to_owned(), root, rest: rest.iter().collect() })

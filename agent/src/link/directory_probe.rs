@@ -4,11 +4,15 @@ use super::directory_identity;
 use crate::{
     config::NodeAccess,
     runtime::{
-        containers::IsolationPolicy,
+        containers::{IsolationPolicy, Launcher},
         supervisor::{TaskUser, boot_id},
     },
 };
-use headroom_proto::v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory};
+use headroom_proto::{
+    jobs::MARKER_PREFIX,
+    v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory},
+};
+use headroom_server::isolation_hint::advice_for_path;
 use nix::{
     errno::Errno,
     fcntl::{AtFlags, OFlag, open},
@@ -16,13 +20,17 @@ use nix::{
     unistd::{Uid, geteuid},
 };
 use prost::Message as _;
-use std::{fs, os::fd::AsRawFd as _, path::PathBuf, sync::Arc, thread};
+use std::{
+    fs,
+    os::fd::AsRawFd as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    thread,
+};
 use tokio::sync::Semaphore;
 
 /// Maximum number of probes at once. Each has a thread, which a dead file server can block for ever.
 const MAX_PROBES: usize = 64;
-/// Hidden from isolated tasks unless they have a grant.
-const PRIVATE: [&str; 4] = ["/home", "/root", "/tmp", "/var/tmp"];
 
 #[derive(Clone)]
 pub(crate) struct DirectoryProber {
@@ -62,16 +70,25 @@ impl DirectoryProber {
         self.access.check_user(Some(&user))?;
         let user = TaskUser::resolve(&user)?;
         let uid = user.as_ref().map_or(geteuid(), |user| user.ids().0);
-        let Found { real, hash, marker_owner } =
-            TaskUser::with_file_access(user.as_ref(), || find(&directory, &identity))?;
+        let launcher = Launcher::of(is_confined, false);
+        let isolates = self.isolation.isolates(launcher);
+        let found = TaskUser::with_file_access(user.as_ref(), || find(&directory, &identity));
+        let Found { real, hash, marker_owner } = match found {
+            Ok(found) => found,
+            // The node may have its own copy of a Python environment.
+            Err(problem) if isolates && !self.isolation.shows(directory.path.as_ref()) => {
+                let lent_problem = hidden(directory.path.as_ref());
+                return Ok(DirectoryAccess { problem, lent_problem, ..<_>::default() });
+            }
+            Err(problem) => return Err(problem),
+        };
         let mut access = DirectoryAccess {
             real_path: real.display().to_string(),
             identity: directory_identity::encode(&hash, marker_owner),
             ..<_>::default()
         };
-        access.isolates = self.isolation.grants(is_confined).is_some();
-        // A client that is not confined now may be when its job starts.
-        let Some(grants) = self.isolation.grants(true) else { return Ok(access) };
+        access.isolates = isolates;
+        let Some(grants) = self.isolation.grants(launcher) else { return Ok(access) };
         let problem = match grants.is_open(&real) {
             Some(true) => "",
             Some(false) => "the node hides it from lent tasks",
@@ -84,16 +101,21 @@ impl DirectoryProber {
             None if marker_owner.is_some() => {
                 "lent tasks run as another user there, and it is read-only for them"
             }
-            None if PRIVATE.iter().any(|it| real.starts_with(it)) => {
-                "the node hides it from lent tasks"
+            None if !self.isolation.shows(&real) => {
+                return Ok(DirectoryAccess { lent_problem: hidden(&real), ..access });
             }
             None => "",
         };
         if !problem.is_empty() {
-            access.lent_problem = format!("{problem}; its operator can add it to writable_paths");
+            access.lent_problem =
+                format!("{problem}; {}", advice_for_path("writable_paths", &real));
         }
         Ok(access)
     }
+}
+
+fn hidden(dir: &Path) -> String {
+    format!("the node hides it from lent tasks; {}", advice_for_path("readable_paths", dir))
 }
 
 struct Found {
@@ -123,6 +145,10 @@ fn find(directory: &ClientDirectory, identity: &str) -> Result<Found, String> {
         "" if known_hash == hash => known_owner,
         "" if identity.is_empty() && status.st_ino == directory.inode => None,
         "" => return Err(OTHER.into()),
+        // Any other file of the user would prove nothing.
+        marker if !marker.starts_with(MARKER_PREFIX) || marker.contains('/') => {
+            return Err(format!("{marker:?} is not the name of a marker"));
+        }
         marker => match fstatat(&dir, marker, AtFlags::AT_SYMLINK_NOFOLLOW) {
             Err(Errno::ENOENT) => return Err(OTHER.into()),
             found => Some(Uid::from_raw(found.map_err(unusable)?.st_uid)),

@@ -180,10 +180,12 @@ fn check_access(
 ) -> Result<(), ExecError> {
     let checked = match action {
         _ if launch.docker.is_some() => access.check_docker(),
-        Action::CommandAsUser(asked) if !asked.user.is_empty() => {
+        Action::CommandAsUser(asked)
+            if !asked.user.is_empty() && launch.spec.user_name() != Some(&asked.user) =>
+        {
             access.check_user(Some(&asked.user))
         }
-        _ => access.check_user(launch.spec.user.as_deref()),
+        _ => access.check_container(&launch.spec),
     };
     checked.map_err(ExecError::Denied)
 }

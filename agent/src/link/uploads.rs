@@ -45,8 +45,8 @@ impl Uploads {
             Err(error) => chunk.error = format!("the upload has failed: {error}"),
         }
         let _ = up.send(wire::AgentMessage { message: Some(Up::FileChunk(chunk)) }).await;
-        let is_lent_result = order.kind() == wire::UploadKind::Results && order.is_lent;
-        if (is_lent_result || order.kind() == wire::UploadKind::Checkpoint)
+        let is_result = order.kind() == wire::UploadKind::Results;
+        if (is_result || order.kind() == wire::UploadKind::Checkpoint)
             && let Ok(report) = report
         {
             // It must not keep the stream open.
@@ -55,7 +55,7 @@ impl Uploads {
             sleep(RELEASE_DELAY).await;
             if link.upgrade().is_some_and(|up| !up.is_closed()) {
                 let release =
-                    if is_lent_result { Self::release_results } else { Self::release_checkpoints };
+                    if is_result { Self::release_results } else { Self::release_checkpoints };
                 spawn_blocking(move || release(&self, &order, &report));
             }
         }
@@ -63,11 +63,11 @@ impl Uploads {
 
     fn release_results(&self, order: &wire::UploadFiles, report: &wire::UploadReport) {
         for (upload, answer) in order.uploads.iter().zip(&report.answers) {
-            if answer.problem.is_empty()
-                && answer.warning.is_empty()
-                && let Some((_, id)) = logs::sandbox_of(&self.layout, upload)
-            {
+            let Some((_, id)) = logs::sandbox_of(&self.layout, upload) else { continue };
+            if answer.problem.is_empty() && answer.warning.is_empty() && !order.keeps_copy {
                 self.layout.mark_stored(&id, answer.archives.len());
+            } else {
+                self.layout.note_results_wanted(&id);
             }
         }
     }

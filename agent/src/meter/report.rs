@@ -41,10 +41,8 @@ pub(super) fn task(
 pub(super) fn why_not_lending(meter: &Meter) -> Option<&str> {
     if meter.tree.is_none() {
         Some(headroom_allocator_core::explain::NO_CGROUPS)
-    } else if meter.cannot_isolate {
-        Some(
-            "the kernel cannot isolate lent tasks; use Linux 5.12 or later, or set isolation = \"off\"",
-        )
+    } else if let Some(lack) = &meter.isolation_lack {
+        Some(lack)
     } else if !meter.lent_give_way {
         Some("the kernel refuses lent tasks a lower CPU priority; the agent's log has the reason")
     } else if meter.guard.is_lending_unsafe() {

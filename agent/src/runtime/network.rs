@@ -1,5 +1,5 @@
-//! The network filter of isolated tasks: it keeps them from the node's own services and from denied
-//! networks (docs/concepts/protection.md).
+//! The network filter of isolated tasks: it keeps them from the node's own services, from the tasks of other
+//! people and from denied networks (docs/concepts/protection.md).
 //!
 //! | what may fail | what follows |
 //! |---|---|
@@ -8,6 +8,7 @@
 //! | the node gets an address meanwhile | it is closed all the same, but a refused connect times out |
 //! | Docker creates a network meanwhile | it is open until the next agent replaces the programs |
 
+mod owners;
 mod rules;
 #[cfg(test)]
 pub(crate) mod testbed;
@@ -15,9 +16,10 @@ pub(crate) mod testbed;
 mod tests;
 
 pub use crate::sys::subnet::Subnet;
+pub use owners::TaskOwner;
 
 use crate::{
-    cgroup::{Class, Controller, Group, Tree},
+    cgroup::{Controller, Group, Tree},
     measure::probe::FilterPrograms,
 };
 use headroom_agent_ebpf::network::{DNS_PORT, MAX_NETWORK_ENTRIES};
@@ -27,6 +29,7 @@ use nix::{
         AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, socket,
     },
 };
+use owners::Registered;
 use rules::Rules;
 use std::{
     fs, io,
@@ -60,18 +63,22 @@ struct Shared {
     policy: NetworkPolicy,
     /// What the kernel has.
     rules: Mutex<Rules>,
+    registered: Mutex<Registered>,
 }
 
 impl NetworkFilter {
-    /// Loads the filter, and gives it to the running tasks that have one of an earlier agent.
-    ///
     /// # Errors
     /// Why this node cannot filter.
     pub fn load(policy: NetworkPolicy, tree: &Tree) -> Result<Self, String> {
         v2_dir(&tree.revocable())?;
-        let shared = Shared { programs: FilterPrograms::load()?, policy, rules: Mutex::default() };
+        let shared = Shared {
+            programs: FilterPrograms::load()?,
+            policy,
+            rules: Mutex::default(),
+            registered: Mutex::default(),
+        };
         let filter = Self(Arc::new(shared));
-        filter.start(tree).map_err(|error| format!("cannot set up the network filter: {error}"))?;
+        filter.start().map_err(|error| format!("cannot set up the network filter: {error}"))?;
         Ok(filter)
     }
 
@@ -95,39 +102,28 @@ impl NetworkFilter {
         })
     }
 
-    fn start(&self, tree: &Tree) -> io::Result<()> {
+    /// Opens the listeners in the cgroup to the isolated tasks of the same owner, until it is removed.
+    ///
+    /// # Errors
+    /// The task must not start.
+    pub fn register(&self, cgroup: &Group, owner: &TaskOwner) -> Result<(), String> {
+        let dir = v2_dir(cgroup)?;
+        let mut registered = self.0.registered.lock().unwrap_or_else(PoisonError::into_inner);
+        registered.add(dir, owner, &self.0.programs).map_err(|error| {
+            format!("cannot tell the network filter who owns {}: {error}", dir.display())
+        })
+    }
+
+    fn start(&self) -> io::Result<()> {
         let Shared { programs, policy, .. } = &*self.0;
         for port in policy.allowed_host_ports.iter().chain(&[DNS_PORT]) {
             programs.allow_port(*port)?;
         }
-        for tree in tree.with_predecessors() {
-            let ids = [&*tree.revocable(), &tree.supervisors()]
-                .map(|group: &Group| group.inode(Controller::Unified));
-            ids.into_iter().flatten().try_for_each(|id| programs.allow_cgroup(id))?;
-        }
         let changes = address_changes()?;
         self.0.update_rules()?;
-        tree.with_predecessors().for_each(|tree| self.adopt(tree));
         let shared = Arc::downgrade(&self.0);
         let thread = thread::Builder::new().name("headroom-addresses".to_owned());
         thread.spawn(move || follow_addresses(&changes, &shared)).map(drop)
-    }
-
-    /// The earlier programs would miss new settings and addresses.
-    fn adopt(&self, tree: &Tree) {
-        for class in Class::ALL {
-            let ids = tree.ids(class).unwrap_or_default();
-            for cgroup in ids.iter().filter_map(|id| tree.open_existing(class, id).ok()) {
-                for dir in cgroup.subtree_in(Controller::Unified) {
-                    let programs = &self.0.programs;
-                    if programs.are_on(&dir).unwrap_or(false)
-                        && let Err(error) = programs.attach(&dir)
-                    {
-                        warn!("{} keeps its earlier network filter: {error}", dir.display());
-                    }
-                }
-            }
-        }
     }
 }
 

@@ -9,6 +9,7 @@
 //! runtime, because it forks. For a Docker container it starts no process, and continues with
 //! `containers/docker` instead.
 
+mod accounts;
 mod check_log;
 mod check_results;
 mod check_run;

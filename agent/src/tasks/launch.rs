@@ -177,9 +177,11 @@ impl TaskManager {
         let (agent_id, pids_limit) = (&self.place.agent_id, self.pids_limit);
         let secret = launch.info.job.as_ref().map(|job| job.secret.clone()).unwrap_or_default();
         let accepts_isolation = launch.info.accepts_isolation;
+        let person = launch.order.person.clone();
         let mut spec = order::spec(launch, task, agent_id, pids_limit).map_err(failed)?;
         self.node_environment.add_to(&mut spec);
         job_environment::add(&mut spec, &secret, &self.allocators);
+        self.choose_account(&mut spec, person);
         // A default executor runs no process.
         if task.place != Place::DefaultExecutor {
             self.admit(&mut spec, accepts_isolation)

@@ -4,21 +4,25 @@ use super::TaskManager;
 use crate::{
     cgroup::{CgroupError, Class, Tree},
     runtime::caches,
-    runtime::containers::{ContainerSpec, IsolationPolicy, is_this_machine},
+    runtime::containers::{ContainerSpec, IsolationPolicy, Launcher},
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_allocator_core::tasks::Reason;
+use headroom_allocator_core::{access::PERSON_UIDS, tasks::Reason};
 use headroom_client::discovery::Allocators;
+use headroom_proto::v1 as wire;
 use tokio::sync::watch;
 use tracing::warn;
 
 impl TaskManager {
-    /// Takes orders of these allocators. Users of their machines are not local here, unless it is this one.
+    /// Takes orders of these allocators.
     #[must_use]
     pub fn with_allocators(mut self, allocators: &Allocators) -> Self {
         self.allocators = allocators.clone();
-        self.isolation.is_allocator_remote = self.isolation.is_on()
-            && !(allocators.is_one() && is_this_machine(&allocators.place()));
+        self
+    }
+
+    pub(crate) const fn with_enforceable_isolation(mut self, is_enforceable: bool) -> Self {
+        self.isolation.is_enforceable = is_enforceable;
         self
     }
 
@@ -31,6 +35,15 @@ impl TaskManager {
         self.isolation.clone()
     }
 
+    /// Runs the task of a person who has no account on this node under the number that the allocator has given them.
+    pub(super) fn choose_account(&self, spec: &mut ContainerSpec, person: Option<wire::Person>) {
+        let Some(wire::Person { name, uid }) = person else { return };
+        let is_theirs = spec.docker.is_none() && spec.user.as_ref() == Some(&name);
+        if is_theirs && PERSON_UIDS.contains(&uid) && self.access.lacks_account(&name) {
+            spec.run_as_number(uid);
+        }
+    }
+
     /// Refuses a container that may not run here, and isolates it if it must be.
     pub(super) fn admit(
         &self,
@@ -41,7 +54,7 @@ impl TaskManager {
         if let Some(refusal) = self.image_refusal.filter(|_| spec.image.is_some()) {
             return Err(refusal.to_owned());
         }
-        self.isolation.apply(spec, accepts_isolation);
+        self.isolation.apply(spec, Launcher::of(spec.no_new_privs, accepts_isolation));
         if self.has_package_cache {
             caches::add_package_cache(self.containerizer.layout(), spec);
         }
@@ -52,7 +65,7 @@ impl TaskManager {
     pub(super) fn kill_if_excluded(&self, spec: &ContainerSpec) -> Option<Kill> {
         let is_excluded = spec.class == Class::Revocable
             && !spec.is_outer()
-            && (self.access.check_container(spec).is_err()
+            && (self.access_of_running.check_container(spec).is_err()
                 || self.isolation.is_stricter_than(spec));
         is_excluded
             .then(|| Kill::new(Reason::Preempted, "the settings of its node no longer allow it"))

@@ -221,6 +221,8 @@ pub fn spec(
         fails_on_memory_kill: task.fails_on_memory_kill,
         env: command.environment,
         user,
+        account_name: None,
+        replaced_files: Default::default(),
         class: if ordered.revocable { Class::Revocable } else { Class::Guaranteed },
         request_cpus: ordered.order.amounts.cpus(),
         limit_cpus: task.limit_cpus,
@@ -255,7 +257,6 @@ fn job_of(job: wire::JobContext) -> JobOfTask {
         pmi: job.pmi.map(|wire::PmiService { port, ids }| PmiService { port, ids }),
         checkpoint_directory: job.checkpoint_directory,
         hosts: job.hosts,
-        hosts_file: None,
     }
 }
 

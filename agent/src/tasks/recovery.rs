@@ -51,6 +51,7 @@ impl TaskManager {
                 }
             }
         }
+        self.containerizer.renew_network_filters(self.containers.values());
         self.end_strays(&adopted);
         Ok(())
     }

@@ -4,7 +4,7 @@ use super::TaskManager;
 use crate::runtime::containers::{Command, ContainerSpec, batch};
 use tracing::info;
 
-/// The log quotes each value, so that none can begin a line of its own.
+/// The log quotes each value, so that none can begin a line of its own. It has no arguments, which may be passwords.
 fn log_start(spec: &ContainerSpec, task: &str, command: &Command) {
     let person = if spec.principal.is_empty() {
         "a user of the allocator's machine"
@@ -17,7 +17,7 @@ fn log_start(spec: &ContainerSpec, task: &str, command: &Command) {
         container = spec.id,
         person,
         account = spec.account(),
-        command = command.line(),
+        program = command.program(),
         image = spec.image_name(),
         "started the task"
     );

@@ -125,6 +125,8 @@ pub(crate) fn shell(line: &str) -> ContainerSpec {
         package_cache: None,
         node_files: Vec::new(),
         starts_containers: false,
+        account_name: None,
+        replaced_files: Default::default(),
         gpus: Vec::new(),
         gpu_minors: None,
         volumes: Vec::new(),

@@ -24,7 +24,7 @@ use crate::{
     driver::{CallError, Driver},
 };
 use audit::Refusals;
-pub(crate) use credentials::COOKIE;
+pub(crate) use credentials::{COOKIE, session_of_browser};
 use headroom_allocator_core::{
     access::ALL,
     acls::Act,
@@ -211,6 +211,16 @@ impl Rights {
         Ok(info.roles.iter().try_for_each(|role| self.principal.may(Action::UseRole(role)))?)
     }
 
+    /// Whoever may run no task has no use for the store, or for secrets.
+    pub(crate) async fn check_runs_tasks(&self) -> Result<(), RightsError> {
+        if self.are_all() {
+            return Ok(());
+        }
+        let mut info = FrameworkInfo { roles: self.some_role(), ..FrameworkInfo::default() };
+        self.complete(&mut info.user);
+        self.check_framework(&info).await
+    }
+
     /// Whether the caller may subscribe as this framework, which may be there already. Returns a
     /// new session.
     pub(crate) async fn subscribe(
@@ -219,7 +229,7 @@ impl Rights {
         id: Option<FrameworkId>,
         info: &mut FrameworkInfo,
     ) -> Result<u64, RightsError> {
-        self.proved_name().clone_into(&mut info.principal);
+        self.sign(info);
         if !self.are_all() {
             self.complete(&mut info.user);
             self.check_framework(info).await?;
@@ -227,13 +237,29 @@ impl Rights {
             let known = driver.peek(move |machine, _| {
                 let frameworks = &machine.state().frameworks;
                 let id = id.or_else(|| frameworks.find(&given))?;
-                Some((id, Owned::of(&frameworks.get(&id)?.info)))
+                Some((id, Owned::of(id, &frameworks.get(&id)?.info)))
             });
             if let Some((id, owner)) = known.await? {
                 self.own(Thing::Framework(&id.to_string()), &owner).await?;
             }
         }
         Ok(self.session())
+    }
+
+    /// Enters into a framework's description who has made it.
+    fn sign(&self, info: &mut FrameworkInfo) {
+        self.proved_name().clone_into(&mut info.principal);
+        info.parent_job = self.principal.scope().map(|scope| scope.job);
+    }
+
+    /// Only the other allocators of the cluster may list the store.
+    pub(crate) fn check_standby(&self) -> Result<(), RightsError> {
+        match &self.principal {
+            Principal::Node(key) if *key != self.settings.driver.access().cluster => {
+                Err(Denied::Node.into())
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A new session, which says who the caller is.
@@ -263,8 +289,9 @@ impl Rights {
 
     /// Whether the caller may act on something of `owner`.
     pub(crate) async fn own(&self, thing: Thing<'_>, owner: &Owned) -> Result<(), RightsError> {
-        let principal = owner.principal.as_str();
-        self.check_user(&owner.user, |user| Action::Own(thing, Owner { user, principal })).await
+        let Owned { user, principal, lineage } = owner;
+        let lineage = *lineage;
+        self.check_user(user, |user| Action::Own(thing, Owner { user, principal, lineage })).await
     }
 
     async fn check_user<'a>(

@@ -78,9 +78,10 @@ impl JobService {
         let v1::JobRecord { name, owner, user, principal, .. } = found.job.unwrap_or_default();
         // A grant lets a user of this machine submit jobs that run as somebody else.
         let has_submitted = principal.is_empty() && rights.local_user.as_ref() == Some(&owner);
-        if !rights.are_all() && !has_submitted {
+        if !rights.are_all() && (!has_submitted || rights.principal.scope().is_some()) {
             let name = selected.task_id.as_ref().unwrap_or(&name);
-            rights.own(thing(name), &Owned { user, principal }).await?;
+            let lineage = rights.lineage_of(selected.number).await?;
+            rights.own(thing(name), &Owned { user, principal, lineage }).await?;
         }
         Ok((selected, found.task))
     }

@@ -126,7 +126,7 @@ impl AccessService {
                  of both with `headroom grant {name}` and repeat this without rights"
             )));
         }
-        self.change(AccessChange::Grant(name.to_owned(), Some(grant))).await
+        self.set_rights(name, Some(grant)).await
     }
 }
 
@@ -164,11 +164,14 @@ impl Service for AccessService {
         request: Request<v1::CreateTokenRequest>,
     ) -> Result<Response<v1::CreateTokenResponse>, Status> {
         let rights = Rights::of(&request)?;
-        let v1::CreateTokenRequest { name, fingerprint, key_fingerprint, grant } =
+        let v1::CreateTokenRequest { name, fingerprint, key_fingerprint, grant, inherit } =
             request.into_inner();
         let fingerprints = [&fingerprint, &key_fingerprint];
         let named = fingerprints.into_iter().filter(|text| !text.is_empty());
         let fingerprints = named.map(|text| fingerprint_in(text)).collect::<Result<Vec<_>, _>>()?;
+        if !inherit {
+            self.check_no_inheritance(&name).await?;
+        }
         self.grant(&name, grant, Kind::Token).await?;
         let mut credential = self.credential(&rights, Holder::Token { name: name.clone() });
         // Only name and time say which two fingerprints are one token, so no two tokens may share both.
@@ -194,7 +197,7 @@ impl Service for AccessService {
         request: Request<v1::SetGrantRequest>,
     ) -> Result<Response<v1::SetGrantResponse>, Status> {
         let v1::SetGrantRequest { name, grant } = request.into_inner();
-        self.change(AccessChange::Grant(name.clone(), grant.map(grant_in))).await?;
+        self.set_rights(&name, grant.map(grant_in)).await?;
         info!(target: AUDIT, name, "an operator has changed somebody's rights");
         Ok(Response::new(v1::SetGrantResponse {}))
     }

@@ -147,12 +147,7 @@ impl OperatorService {
         let owner = self.driver.query_with_history(move |machine, history, _| {
             owners::of_task(machine.state(), history, task)
         });
-        let remembered = || {
-            found.outcome.as_ref().map(|over| Owned {
-                user: over.framework_user.clone(),
-                principal: over.framework_principal.clone(),
-            })
-        };
+        let remembered = || found.outcome.as_deref().map(Owned::of_ended);
         Ok(owner.await?.or_else(remembered).unwrap_or_default())
     }
 

@@ -97,6 +97,8 @@ pub(crate) struct FileStore {
     suspects_losses: Arc<AtomicBool>,
     /// Held while files are deleted or listed, so that no listing brings a deleted file back.
     purging: Arc<AsyncMutex<()>>,
+    /// Held while the bucket's `owner` is read or rewritten.
+    renewing: Arc<AsyncMutex<()>>,
     last_sweep: Arc<AsyncMutex<Option<sweep::Sweep>>>,
     /// Held while the engine is told of missing files, so that it gets the newest set last.
     reporting: Arc<AsyncMutex<()>>,
@@ -160,6 +162,7 @@ impl FileStore {
             refusals: Arc::default(),
             suspects_losses: Arc::default(),
             purging: Arc::default(),
+            renewing: Arc::default(),
             last_sweep: Arc::default(),
             reporting: Arc::default(),
             tails: read::TailCache::default(),

@@ -445,6 +445,7 @@ fn launch_out(epoch: u64, order: &LaunchOrder) -> v1::Launch {
         framework_id: order.framework.to_string(),
         framework_given_id: order.given_id.clone(),
         framework_user: order.user.clone(),
+        person: order.person.clone().map(|(name, uid)| v1::Person { name, uid }),
         role: order.role.clone(),
         revocable: order.revocable,
         reserved: reserved::parts_out(&order.reserved),

@@ -55,6 +55,7 @@ pub(crate) fn framework_in(
         user: plain("framework.user", info.user, MAX_NAME_BYTES)?,
         // Whoever subscribes has to prove it (`rights`).
         principal: String::new(),
+        parent_job: None,
         failover_timeout: Duration::from_millis(info.failover_timeout_ms),
         accepts_revocable: info.accepts_revocable,
         only_revocable: info.only_revocable,

@@ -30,7 +30,7 @@ use headroom_proto::{
         events_server::EventsServer, inputs_server::InputsServer, jobs_server::JobsServer,
         limits_server::LimitsServer, node_docker_server::NodeDockerServer,
         node_images_server::NodeImagesServer, operator_server::OperatorServer,
-        scheduler_server::SchedulerServer,
+        scheduler_server::SchedulerServer, secrets_server::SecretsServer,
     },
 };
 use std::sync::Arc;
@@ -72,6 +72,10 @@ pub(crate) async fn routes(
         .add_service(inputs)
         .add_service(NodeImagesServer::new(jobs.images.clone()))
         .add_service(LimitsServer::new(LimitService { driver: driver.clone() }))
+        .add_service(SecretsServer::new(crate::api::secrets::SecretService {
+            driver: driver.clone(),
+            socket: Arc::clone(socket),
+        }))
         .add_service(EventsServer::new(events.clone()))
         .into_axum_router()
         .merge(reflection::routes())

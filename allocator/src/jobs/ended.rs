@@ -8,7 +8,7 @@ use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::{
     attempt::Attempt,
     engine::Engine,
-    job::{Job, Summary},
+    job::Job,
     spec::Kind,
     verdict::{Interruption, Verdict},
 };
@@ -22,12 +22,12 @@ pub(crate) fn ended(
     engine: &Engine,
     query: &v1::GetEndedRequest,
     most: usize,
-    may_see: impl Fn(&Summary) -> bool,
+    may_see: impl Fn(&Job) -> bool,
 ) -> Vec<v1::EndedTask> {
     let is_recent =
         |job: &&Job| job.result().is_none_or(|result| result.finished_ms >= query.since_ms);
     let jobs: Vec<_> =
-        engine.all_below(u64::MAX).filter(is_recent).filter(|job| may_see(job.summary())).collect();
+        engine.all_below(u64::MAX).filter(is_recent).filter(|job| may_see(job)).collect();
     let stranded: Vec<_> =
         jobs.iter().flat_map(|job| stranded(job).map(move |attempt| (*job, attempt))).collect();
     let attempts =

@@ -108,6 +108,7 @@ pub(super) fn of_job(job: &Job, what: &Event, now: Now) -> EventRecord {
                     (kinds::CHECKPOINT_SKIPPED, "cannot use the last checkpoint")
                 }
                 FileProblem::ResultRefused => (kinds::RESULT_REFUSED, "cannot store the results"),
+                FileProblem::ResultExpired => (kinds::RESULT_EXPIRED, "no longer has the results"),
                 FileProblem::ResultLost => (kinds::RESULT_LOST, "has lost results"),
             };
             EventRecord {

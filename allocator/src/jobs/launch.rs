@@ -1,6 +1,6 @@
 //! Makes the description of each launch from its job's template.
 
-use super::{records::kind_out, results_of, spec::template};
+use super::{records::kind_out, results_of, secrets::Unavailable, spec::template};
 use crate::convert::{
     amounts::resources_out,
     scheduler::launch_in,
@@ -35,7 +35,7 @@ use headroom_proto::{
 };
 use headroom_tls::Fingerprint;
 use prost::Message as _;
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 const TICKET_VARIABLE: &str = "HEADROOM_WORKER_TICKET";
 
@@ -284,6 +284,22 @@ pub(super) fn add_context(order: &mut Arc<LaunchOrder>, job: &Job, secret: Strin
     Arc::make_mut(order)
         .payload
         .extend(v1::TaskInfo { job, about, principal, ..v1::TaskInfo::default() }.encode_to_vec());
+}
+
+/// A job has no permit to launch while a secret is unavailable. If it does so all the same, the node gets no task.
+pub(super) fn add_secrets(
+    order: &mut Arc<LaunchOrder>,
+    variables: Result<BTreeMap<String, String>, Unavailable>,
+) {
+    match variables {
+        Ok(environment) if environment.is_empty() => {}
+        Ok(environment) => {
+            let command = Some(v1::Command { environment, ..v1::Command::default() });
+            let added = v1::TaskInfo { command, ..v1::TaskInfo::default() };
+            Arc::make_mut(order).payload.extend(added.encode_to_vec());
+        }
+        Err(_) => Arc::make_mut(order).payload.clear(),
+    }
 }
 
 pub(super) fn peers_out(job: &Job, Peers { known, unknown }: Peers) -> v1::Peers {

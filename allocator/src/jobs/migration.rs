@@ -207,6 +207,7 @@ fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box
             optional_outputs: Vec::new(),
             inputs,
             request_id,
+            ..Summary::default()
         },
         status,
         sequence,

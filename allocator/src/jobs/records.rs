@@ -251,7 +251,7 @@ pub(super) fn job_result(job: &Job, with_message: bool) -> Option<v1::JobResult>
 #[must_use]
 pub fn job_out(job: &Job, viewer: &Viewer) -> v1::JobRecord {
     let (header, summary, sees_all) =
-        (job.header(), job.summary().clone(), viewer.sees_all_of(job.summary()));
+        (job.header(), job.summary().clone(), viewer.sees_all_of(job));
     let Counts { total, running, succeeded, failed, cancelled } = job.counts();
     let waiting = total.saturating_sub(running + succeeded + failed + cancelled);
     let launches = job.launches.values().filter(|_| !job.is_finished());
@@ -316,7 +316,7 @@ pub(crate) fn add_request(state: &State, engine: &Engine, record: &mut v1::JobRe
 #[must_use]
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map`")]
 pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -> v1::TaskRecord {
-    let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job.summary()));
+    let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job));
     let latest: Vec<_> = job.attempts.of_task(&task.id).rev().take(MAX_LISTED_ATTEMPTS).collect();
     let finished = latest.iter().rev().map(|attempt| attempt_out(job, attempt, sees_all));
     let index = task.position.and_then(|position| spec.index(position));

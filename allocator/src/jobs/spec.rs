@@ -98,6 +98,9 @@ pub fn submission(
         optional_outputs: framework.optional_outputs.clone(),
         inputs: std::mem::take(&mut framework.inputs),
         request_id: framework.request_id,
+        parent_job: info.parent_job,
+        opens_all_jobs: job.opens_all_jobs,
+        secrets: super::secrets::names_in(&job)?,
     };
     if let Some(path) = summary.optional_outputs.iter().find(|it| !summary.outputs.contains(it)) {
         return Err(wrong(
@@ -552,6 +555,7 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
     Ok(FrameworkInfo {
         user,
         principal,
+        parent_job: summary.parent_job,
         person: summary.owner.clone(),
         queue_priority: is_batch.then_some(priority),
         terms,
@@ -594,6 +598,8 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
         inputs_from: job.sources().map(|source| source.number).collect(),
         is_paused: header.is_paused,
         lease_ms: spec.lease_ms,
+        secrets: job.summary().secrets.clone(),
+        opens_all_jobs: job.summary().opens_all_jobs,
         ..framework.job.clone().unwrap_or_default()
     };
     v1::FrameworkInfo {

@@ -4,7 +4,7 @@
 //! is refused without it, so it is the leader's lock. After any doubt about node or session, the
 //! candidacy ends, and the allocator enters again with a new session.
 
-use super::session_timeout::GrantedTimeout;
+use super::{ensemble_acls::Audience, session_timeout::GrantedTimeout};
 use crate::{
     convert::mesos::master::candidate,
     state::{
@@ -21,11 +21,12 @@ use headroom_zookeeper::{
 };
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
-use zookeeper_client::{Client, CreateMode, Error, MultiReadResult, MultiWriteError};
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiReadResult, MultiWriteError};
 
 /// The leader creates this node to learn its session from the answer, and removes it at once.
 const PROBE: &str = "/log_replicas/headroom/session";
@@ -33,7 +34,8 @@ const PROBE: &str = "/log_replicas/headroom/session";
 /// What became of an attempt to enter the election.
 pub(crate) enum Entry {
     Candidate(Candidacy),
-    /// The cluster demands another key. As long as this session is kept, the leader names this allocator.
+    /// The cluster demands another key. As long as this session is kept, the leader names this allocator,
+    /// if the URL has a password.
     Keyless(Client),
 }
 
@@ -47,6 +49,8 @@ pub(crate) struct Candidacy {
     timeout: GrantedTimeout,
     /// Whether one request can read several nodes. ZooKeeper 3.5 lacks that.
     reads_many: bool,
+    /// Of the nodes that it creates.
+    audience: Arc<Mutex<Audience>>,
 }
 
 impl Candidacy {
@@ -70,10 +74,11 @@ impl Candidacy {
             |content: &[u8]| key.is_some_and(|key| !key.suffices(demanded_key(content).as_deref()));
         let is_keyless = client.get_data(ROOT).await.is_ok_and(|(content, _)| lacks(&content));
         let label = if is_keyless { election::KEYLESS } else { election::LABEL };
-        let (_, number) = client.create(&format!("/{label}"), &content, &options).await?;
-        if is_keyless {
-            return Ok(Entry::Keyless(client));
-        }
+        let number = match client.create(&format!("/{label}"), &content, &options).await {
+            Ok(_) | Err(Error::NoAuth) if is_keyless => return Ok(Entry::Keyless(client)),
+            Err(Error::NoAuth) if !url.has_password() => return Err(NoSession::Closed),
+            created => created?.1,
+        };
         let node = format!("{label}{number}");
         let granted = client.session_timeout();
         if granted != session_timeout {
@@ -83,7 +88,20 @@ impl Candidacy {
         }
         info!(node, session_timeout = ?granted, "entered the election at {url}");
         let timeout = GrantedTimeout::follow(url, &client);
-        Ok(Entry::Candidate(Self { client, url: url.clone(), node, timeout, reads_many }))
+        let audience = if url.has_password() { Audience::Allocators } else { Audience::Everybody };
+        let audience = Arc::new(Mutex::new(audience));
+        Ok(Entry::Candidate(Self { client, url: url.clone(), node, timeout, reads_many, audience }))
+    }
+
+    /// Sets who may read the registry's nodes, the present ones and later ones. A URL's password always closes them.
+    pub(crate) async fn set_audience(&self, audience: Audience) -> Result<(), Failure<Error>> {
+        let audience = if self.url.has_password() { Audience::Allocators } else { audience };
+        *self.audience.lock().unwrap_or_else(PoisonError::into_inner) = audience;
+        audience.apply(&self.client).await.map_err(failure)
+    }
+
+    fn acl(&self, path: &str) -> Acls<'static> {
+        self.audience.lock().unwrap_or_else(PoisonError::into_inner).acl(path)
     }
 
     /// Takes the place of the leader without serving. None: an allocator is there.
@@ -122,13 +140,13 @@ impl Candidacy {
         &self,
         operations: &[Operation<'_>],
     ) -> Result<impl Future<Output = Result<(), MultiWriteError>> + Send, Error> {
-        let options = CreateMode::Persistent.with_acls(self.url.registry_acl());
         let mut writer = self.client.new_multi_writer();
         // -1: any version.
         writer.add_check_version(&format!("/{}", self.node), -1)?;
         for operation in operations {
             match operation {
                 Operation::Create(path, value) => {
+                    let options = CreateMode::Persistent.with_acls(self.acl(path));
                     writer.add_create(path, value.as_bytes(), &options)?;
                 }
                 Operation::Set(path, value) => writer.add_set_data(path, value.as_bytes(), None)?,
@@ -142,7 +160,7 @@ impl Candidacy {
     /// Some imitations of ZooKeeper replace an expired session when the client connects again. The
     /// node of the old session then vanishes without a warning.
     async fn check_session(&self) -> Result<(), Failure<Error>> {
-        let options = CreateMode::Ephemeral.with_acls(self.url.registry_acl());
+        let options = CreateMode::Ephemeral.with_acls(self.acl(PROBE));
         let created = self.client.create(PROBE, b"", &options).await;
         // The request is sent; nobody needs the answer.
         drop(self.client.delete(PROBE, None));

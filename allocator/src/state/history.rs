@@ -256,6 +256,9 @@ impl History {
             | Record::Closing(..)
             | Record::Credential(..)
             | Record::Grant(..)
+            | Record::PersonUid(..)
+            | Record::Revocation(..)
+            | Record::Secret(..)
             | Record::Job(..) => {}
         }
     }

@@ -12,7 +12,7 @@ pub mod transfer;
 pub use embedded::Embedded;
 pub(crate) use ensemble::Ensemble;
 pub(crate) use own_key::{CLUSTER_KEY, MEMBERS_PORT, OwnKey};
-pub use own_key::{replace_lost_key, restore_key};
+pub use own_key::{KeyFile, replace_lost_key, restore_key};
 
 use headroom_allocator_core::{
     epoch::Epoch,

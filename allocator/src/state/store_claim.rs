@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 const NAME_RECORD: &str = "job_counter/store";
 const CLAIM_RECORD: &str = "job_counter/store_claim";
+const MAX_LEASES: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,6 +40,9 @@ pub struct StoreClaim {
     pub(crate) copy_id: Option<String>,
     /// How often `store_adopt` was used. With it, each code works only once.
     pub(crate) adoptions: u64,
+    /// The last words that it has written, or was about to write, into the bucket's `owner`. The newest is last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) leases: Vec<String>,
 }
 
 fn find<T: DeserializeOwned>(records: &[Record], wanted: &str) -> Option<T> {
@@ -60,12 +64,19 @@ impl StoreClaim {
             return Self { name, ..claim };
         }
         let location = if name.is_some() { Location::UnknownBucket } else { Location::Directory };
-        Self { name, location, copy_id: None, adoptions: 0 }
+        Self { name, location, copy_id: None, adoptions: 0, leases: Vec::new() }
     }
 
     #[must_use]
     pub fn is_bucket(&self) -> bool {
         self.location != Location::Directory
+    }
+
+    /// With a new word for the bucket's `owner`. Earlier ones stay, because a deposed leader's write may arrive late.
+    pub(crate) fn with_lease(mut self, word: String) -> Self {
+        self.leases.drain(..(self.leases.len() + 1).saturating_sub(MAX_LEASES));
+        self.leases.push(word);
+        self
     }
 
     pub(crate) fn records(&self) -> Vec<Record> {

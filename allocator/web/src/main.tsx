@@ -36,6 +36,11 @@ function Head({ live, path }: { live: Live; path: string }): JSX.Element {
       </nav>
       <span class={`stream ${state}`}>{live.broken ? "not connected" : live.cluster ? "live" : "connecting"}</span>
       {live.reader && <span class="who">{live.reader.who}</span>}
+      {live.reader?.may_sign_out && (
+        <form method="post" action="/sign-out">
+          <button type="submit">Sign out</button>
+        </form>
+      )}
     </header>
   );
 }

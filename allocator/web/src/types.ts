@@ -23,6 +23,7 @@ export interface Reader {
   user: string;
   may_switch: boolean;
   may_drain: boolean;
+  may_sign_out: boolean;
   warning: string | null;
 }
 

@@ -10,6 +10,10 @@ use headroom_agent::{
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};
 
 const MAX_NAMED_SOCKETS: usize = 8;
+const MAX_NAMED_DIRS: usize = 30;
+/// Tasks have their own, the list names them in other words, or no job misses them.
+const NOT_NAMED: [&str; 9] =
+    ["/boot", "/dev", "/etc", "/home", "/lost+found", "/opt", "/root", "/run", "/tmp"];
 /// `__SO_ACCEPTCON` in the flags of /proc/net/unix (proc_net(5)).
 const LISTENS: &str = "00010000";
 
@@ -21,7 +25,7 @@ pub(super) fn isolation(config: &Config) -> Option<Finding> {
     if !can_isolate() {
         return Some(Finding::new("isolation", "the kernel has no mount_setattr").or(
             false,
-            "lent tasks from other machines fail to start",
+            "the node lends nothing to other people",
             "start Linux 5.12 or later, or set isolation = \"off\"",
         ));
     }
@@ -56,25 +60,46 @@ pub(super) fn isolation(config: &Config) -> Option<Finding> {
         );
     }
     Some(Finding::new("isolation", found).or(
-        abi >= LANDLOCK_ABI_SOCKET_FILES || config.is_strict() && open.is_empty(),
-        "isolated tasks reach Unix sockets outside hidden paths, and before ABI 6 abstract ones",
-        "set isolation = \"strict\", or add the directories of such sockets to hidden_paths",
+        open.is_empty(),
+        "isolated tasks can connect to these Unix sockets",
+        "add their directories to hidden_paths; abstract sockets, whose names begin with @, need Linux 6.12",
     ))
 }
 
-/// `None`: the node is not one that only lends.
-pub(super) fn strictness(config: &Config) -> Option<Finding> {
-    let found = match config.is_strict() {
-        true => "tasks see only system directories and the listed paths, and none runs as root",
-        false => "off",
+/// What isolated tasks lack of this node. `None`: it isolates none.
+pub(super) fn hidden_files(config: &Config) -> Option<Finding> {
+    let entries = |dir: &str| {
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let dirs = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        dirs.map(|entry| entry.path()).collect::<BTreeSet<_>>()
     };
-    config.lend_only.then(|| {
-        Finding::new("strict mode", found).or(
-            config.is_strict(),
-            "lent tasks can read what every account of this machine can, and an operator's can run as root",
-            "set isolation = \"strict\" in agent.toml",
-        )
-    })
+    let top =
+        entries("/").into_iter().filter(|dir| !NOT_NAMED.iter().any(|it| dir == Path::new(it)));
+    let hidden = entries("/opt").into_iter().chain(top).filter(|dir| !config.shows_to_tasks(dir));
+    let hidden: String =
+        hidden.take(MAX_NAMED_DIRS).map(|dir| format!("{}, ", dir.display())).collect();
+    let found = format!(
+        "isolated tasks do not see {hidden}homes, and most of /etc and /dev; `readable_paths = [\"DIRECTORY\"]` in \
+         agent.toml shows one"
+    );
+    config.isolates().then(|| Finding::new("hidden files", found))
+}
+
+/// `None`: the node is not one that only lends.
+pub(super) fn accounts(config: &Config) -> Option<Finding> {
+    let access = config.access();
+    let kinds = [
+        ("root", access.check_user(Some("0"))),
+        ("system accounts", access.check_user(Some("1"))),
+        ("Docker", access.check_docker()),
+    ];
+    let refused: Vec<_> =
+        kinds.iter().filter(|(_, check)| check.is_err()).map(|(kind, _)| *kind).collect();
+    let found = match refused[..] {
+        [] => "tasks can run as root, as system accounts and in Docker".to_owned(),
+        _ => format!("closed to tasks: {}", refused.join(", ")),
+    };
+    config.lend_only.then(|| Finding::new("accounts", found))
 }
 
 /// Their paths, and the names of abstract ones after an `@`.

@@ -34,7 +34,7 @@ pub(super) fn check(release: &str, config: &Config) -> [Finding; 4] {
     // Only root can ask the kernel itself.
     let is_tried = config.isolates() && geteuid().is_root();
     let lack = support.and_then(|()| if is_tried { NetworkFilter::check() } else { Ok(()) }).err();
-    let cost = "isolated tasks can reach this machine's services and denied networks";
+    let cost = "the node lends nothing to other people";
     let works = "keeps isolated tasks from this machine's services";
     let filter = Finding::new("network filter", lack.as_deref().unwrap_or(works));
     [bytes, pacing, filter.or(lack.is_none(), cost, FIX), port_guard(release, config)]
@@ -46,7 +46,7 @@ fn port_guard(release: &str, config: &Config) -> Finding {
     let lack = support(release).and_then(|()| if is_tried { try_it() } else { Ok(()) }).err();
     let works = match config.guards_ports() {
         true => "keeps lent tasks from the ports of this machine's services",
-        false => "applies with lend_only, isolation or owner_ports",
+        false => "applies with lend_only, isolation = \"on\" or owner_ports",
     };
     let cost = "a lent task can take the port of a service while that restarts";
     Finding::new("port guard", lack.as_deref().unwrap_or(works)).or(lack.is_none(), cost, FIX)

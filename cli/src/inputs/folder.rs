@@ -1,17 +1,15 @@
 //! Folders of this machine: those that are sent to a task, and those without which a program does not work.
 
 use std::collections::BTreeMap;
-use std::env;
-use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
-use std::process::Command;
 
 use headroom_agent::sandbox::archive::Listing;
-use ignore::WalkBuilder;
+
+use super::ignore_rules::{IgnoreRules, tracked_despite_rules};
 
 /// The archive's name in the sandbox.
 pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
@@ -39,60 +37,53 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn whole(root: &Path, name: &Path) -> io::Result<Self> {
-        Self::walk(root, name, |walk, _| walk.standard_filters(false))
+        Self::walk(&root.join(".").canonicalize()?, name, None)
     }
 
     /// What a checkout of the folder would have, and new files.
     pub(super) fn checkout(root: &Path, name: &Path) -> io::Result<Self> {
-        let mut folder = Self::walk(root, name, |walk, root| {
-            walk.hidden(false).require_git(false).parents(false).ignore(false).git_global(false);
-            if let Some(file) = global_ignore_file(root) {
-                // Git also goes on if it cannot read that.
-                let _ = walk.current_dir(root).add_ignore(file);
-            }
-            walk.filter_entry(|entry| entry.file_name() != ".git" && !is_headrooms(entry.path()))
-        })?;
-        // Git ignores no file that it tracks. Without Git or a repository there are none.
-        let mut git = Command::new("git");
-        git.args([
-            "-c",
-            "core.fsmonitor=",
-            "ls-files",
-            "-z",
-            "--cached",
-            "--ignored",
-            "--exclude-standard",
-        ]);
-        let tracked =
-            git.current_dir(&folder.root).output().map(|output| output.stdout).unwrap_or_default();
-        for path in tracked
-            .split(|byte| *byte == 0)
-            .flat_map(|path| Path::new(OsStr::from_bytes(path)).ancestors())
-        {
-            if let Ok(metadata) = fs::symlink_metadata(folder.root.join(path)) {
+        let root = root.join(".").canonicalize()?;
+        let mut folder = Self::walk(&root, name, Some(IgnoreRules::above(&root)?))?;
+        for path in tracked_despite_rules(&root).iter().flat_map(|path| path.ancestors()) {
+            if let Ok(metadata) = fs::symlink_metadata(root.join(path)) {
                 folder.entries.entry(path.to_owned()).or_insert(metadata);
             }
         }
         Ok(folder)
     }
 
-    fn walk(
-        root: &Path,
-        name: &Path,
-        filter: impl for<'a> FnOnce(&'a mut WalkBuilder, &Path) -> &'a mut WalkBuilder,
-    ) -> io::Result<Self> {
-        let root = root.join(".").canonicalize()?;
-        let mut entries = BTreeMap::new();
-        for entry in filter(&mut WalkBuilder::new(&root), &root).build() {
-            let entry = entry.map_err(io::Error::other)?;
-            let metadata = entry.metadata().map_err(io::Error::other)?;
-            if metadata.is_file() || metadata.is_dir() || metadata.is_symlink() {
-                entries.extend(
-                    entry.path().strip_prefix(&root).map(|path| (path.to_owned(), metadata)),
-                );
+    fn walk(root: &Path, name: &Path, rules: Option<IgnoreRules>) -> io::Result<Self> {
+        let at = |path: &Path| {
+            let path = path.to_owned();
+            move |error: io::Error| {
+                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+            }
+        };
+        let mut entries = BTreeMap::from([(PathBuf::new(), root.metadata()?)]);
+        let mut unlisted = vec![(PathBuf::new(), rules)];
+        while let Some((relative, rules)) = unlisted.pop() {
+            let dir = root.join(&relative);
+            let rules = rules.map(|rules| rules.enter(&dir)).transpose()?;
+            for entry in fs::read_dir(&dir).map_err(at(&dir))? {
+                let entry = entry.map_err(at(&dir))?;
+                let path = entry.path();
+                let kind = entry.file_type().map_err(at(&path))?;
+                let is_left_out = rules.as_ref().is_some_and(|rules| {
+                    path.ends_with(".git")
+                        || is_headrooms(&path)
+                        || rules.ignores(&path, kind.is_dir())
+                });
+                if is_left_out || !(kind.is_file() || kind.is_dir() || kind.is_symlink()) {
+                    continue;
+                }
+                let inner = relative.join(entry.file_name());
+                if kind.is_dir() {
+                    unlisted.push((inner.clone(), rules.clone()));
+                }
+                entries.insert(inner, entry.metadata().map_err(at(&path))?);
             }
         }
-        Ok(Self { root, name: name.to_owned(), entries, left_out: Vec::new() })
+        Ok(Self { root: root.to_owned(), name: name.to_owned(), entries, left_out: Vec::new() })
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -174,19 +165,6 @@ impl Folder {
     }
 }
 
-/// The user's rules for all repositories. `None`: the folder is in no repository.
-fn global_ignore_file(root: &Path) -> Option<PathBuf> {
-    root.ancestors().find(|dir| dir.join(".git").exists())?;
-    let mut git = Command::new("git");
-    git.args(["config", "--path", "core.excludesFile"]).current_dir(root);
-    let named = git.output().map(|output| output.stdout).unwrap_or_default();
-    if !named.is_empty() {
-        return Some(root.join(OsStr::from_bytes(named.trim_ascii_end())));
-    }
-    let config = env::var_os("XDG_CONFIG_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
-    Some(config.or_else(|| Some(env::home_dir()?.join(".config")))?.join("git/ignore"))
-}
-
 fn leads_out(link: &Path, target: &Path) -> bool {
     let climbs = target.components().take_while(|step| *step == Component::ParentDir).count();
     target.is_absolute() || climbs >= link.components().count()
@@ -241,7 +219,7 @@ mod tests {
             .expect("entries")
             .map(|entry| entry.expect("an entry").path().expect("a path").display().to_string());
         let names: Vec<_> = names.map(|name| name.trim_end_matches('/').to_owned()).collect();
-        assert_eq!(names, [".env", ".gitignore", "main", "src", "src/a.c"]);
+        assert_eq!(names, [".gitignore", "main", "src", "src/a.c"]);
     }
 
     #[test]

@@ -2,13 +2,10 @@
 
 use clap::Args;
 use headroom_proto::v1::{self, AccessState};
-use nix::unistd::User;
+use headroom_server::users::{is_system_account, uid_of};
 
 use super::rows::describe;
 use crate::failure::Failure;
-
-/// Accounts below this id are the system's (`UID_MIN` of login.defs(5)).
-const FIRST_PERSON_UID: u32 = 1_000;
 
 pub(super) const ALL_ROLES: &str = "\"roles *\" means all roles, not only the default role.";
 
@@ -33,6 +30,11 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
+    /// Whether a new person gets the usual rights: no flag is given, or only --user.
+    pub(crate) const fn names_only_users(&self) -> bool {
+        !self.operator && !self.viewer && !self.docker && self.roles.is_empty()
+    }
+
     /// `None`: nothing is said.
     pub(crate) fn grant(&self) -> Option<v1::Grant> {
         let Self { operator, viewer, docker, roles, users } = self.clone();
@@ -50,15 +52,15 @@ pub(crate) fn current(state: &AccessState, name: &str) -> Option<v1::Grant> {
 }
 
 /// The rights of a new person: what a user of the allocator's machine may do.
-pub(crate) fn of_new_person(name: &str) -> Result<v1::Grant, Failure> {
-    let account = User::from_name(name).ok().flatten();
-    if account.is_some_and(|account| account.uid.as_raw() < FIRST_PERSON_UID) {
+pub(crate) fn of_new_person(name: &str, users: Option<Vec<String>>) -> Result<v1::Grant, Failure> {
+    if users.is_none() && uid_of(name).is_some_and(is_system_account) {
         return Err(Failure::Usage(format!(
             "{name} is a system account, and a person of that name could run tasks as it on every node; choose \
-             another name, or grant it on purpose: `headroom invite --person {name} --viewer --role '*' --user {name}`"
+             another name, or grant it on purpose: `headroom invite --person {name} --user {name}`"
         )));
     }
-    let (roles, users) = (vec!["*".to_owned()], vec![name.to_owned()]);
+    let roles = vec!["*".to_owned()];
+    let users = users.unwrap_or_else(|| vec![name.to_owned()]);
     Ok(v1::Grant { viewer: true, roles, users, ..v1::Grant::default() })
 }
 
@@ -72,7 +74,7 @@ pub(crate) fn report(name: &str, before: Option<&v1::Grant>, now: &v1::Grant) ->
     let accounts = match now.users.as_slice() {
         users @ [_, ..] if !now.operator => {
             format!(
-                "\nTheir tasks run as {} on the nodes, with access to those accounts' files.",
+                "\nTheir tasks run as {}, with access to the files of such accounts on the nodes.",
                 users.join(", ")
             )
         }

@@ -222,7 +222,7 @@ pub(super) async fn prune(mut named: BTreeSet<ObjectId>, backup: &Path) {
     }
     let Ok(others) = others_in_folder_of(backup) else { return };
     for other in others {
-        let Ok(summary) = transfer::check(&Place::File(other)).await else { return };
+        let Ok(summary) = transfer::check(&Place::File(other), None).await else { return };
         let Ok(contents) = Contents::of(&summary.content) else { return };
         named.extend(contents.files);
     }

@@ -1,6 +1,8 @@
 //! The flags of `headroom run`.
 
 use super::{docker::DockerArgs, image::ImageArgs};
+use headroom_proto::jobs::{MANAGE_JOBS_VARIABLE, SECRETS_VARIABLE};
+
 use crate::{
     amount::{Cpus, Memory},
     constraint, duration,
@@ -197,13 +199,22 @@ pub(crate) struct TaskArgs {
     /// Pass on this shell's whole environment
     #[arg(long, help_heading = FILES)]
     pub(super) env_all: bool,
+    /// Give the tasks this secret of `headroom secret set`, as a variable of that name; can be repeated
+    #[arg(long = "secret", env = SECRETS_VARIABLE, hide_env_values = true, value_name = "NAME")]
+    #[arg(value_delimiter = ',', help_heading = FILES)]
+    pub(super) secrets: Vec<String>,
+    /// Let the job read, enter and cancel all your jobs, and not only those that it submits
+    ///
+    /// Root on the job's node can then do the same.
+    #[arg(long, env = MANAGE_JOBS_VARIABLE, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(super) manage_jobs: bool,
     /// Upload a local file, or a whole directory, into the task's sandbox; can be repeated
     ///
     /// It keeps its mode, and its name unless you write FILE:NAME. A command such as ./serve is uploaded
     /// automatically, unless --uri or an image provides it, or it is in a virtual environment or below node_modules.
     #[arg(long = "upload", value_name = "FILE[:NAME]", help_heading = FILES)]
     pub(super) uploads: Vec<PathBuf>,
-    /// Upload this directory, except what .gitignore excludes, and run in it; further ones become its subdirectories
+    /// Upload this directory, except what Git ignores and files such as .env, and run in it; further ones become its subdirectories
     #[arg(long = "dir", value_name = "DIR", conflicts_with = "here", help_heading = FILES)]
     pub(super) folders: Vec<PathBuf>,
     /// Run in a Python environment with the packages of this requirements.txt, uv.lock or pyproject.toml

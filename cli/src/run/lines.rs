@@ -7,6 +7,7 @@ use std::path::Path;
 use headroom_jobs::indices::MAX_TASKS;
 
 use crate::failure::Failure;
+use crate::text_file::decode;
 
 /// As the allocator has them.
 const MAX_BYTES: usize = 8 << 20;
@@ -40,26 +41,6 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
 /// Without a byte order mark, and with `\n` at the end of each line.
 fn to_text(bytes: Vec<u8>) -> Result<String, String> {
     Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
-}
-
-/// UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            return String::from_utf8(bytes).map_err(|error| {
-                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-                format!(
-                    "line {} is not UTF-8; save the file as UTF-8",
-                    valid.split(|byte| *byte == b'\n').count()
-                )
-            });
-        }
-    };
-    let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16(&units)
-        .map_err(|_| "it is not valid UTF-16; save the file as UTF-8".to_owned())
 }
 
 fn split(text: &str) -> Result<Vec<String>, String> {

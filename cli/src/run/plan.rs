@@ -224,7 +224,12 @@ impl Plan {
             wanted: args.resources(),
             ports,
             framework,
-            job: Job { lease_ms: lease.map(duration::millis), ..Job::default() },
+            job: Job {
+                lease_ms: lease.map(duration::millis),
+                secrets: args.secrets.iter().filter(|name| !name.is_empty()).cloned().collect(),
+                opens_all_jobs: args.manage_jobs,
+                ..Job::default()
+            },
             policy: JobTask {
                 no_requeue: args.no_requeue || mode == Mode::Detached,
                 has_default_memory: args.memory.is_none(),

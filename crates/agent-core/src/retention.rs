@@ -9,6 +9,8 @@ const SCAN_PAUSE_PER_SANDBOX: Duration = Duration::from_millis(100);
 /// However many there are, a node scans them so often in the time for which scratch files stay.
 const MIN_SCANS_PER_RETENTION: u32 = 100;
 const FLOOR_SCAN_PAUSE: Duration = Duration::from_secs(30);
+/// Results that the store lacks stay at least as long as the allocator keeps their job's record.
+pub const UNSENT_RESULTS: Duration = Duration::from_hours(30 * 24);
 
 /// Both times count from a task's exit.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +19,7 @@ pub struct Retention {
     pub scratch: Duration,
     /// Does not.
     pub results: Duration,
-    /// Then lent tasks lose the results that the store has too.
+    /// Then tasks lose the results that the store has too.
     pub is_below_floor: bool,
     /// Then all tasks are lent, and lose their scratch files below the floor.
     pub lends_only: bool,
@@ -35,6 +37,15 @@ pub enum Deletion {
 }
 
 impl Retention {
+    /// For a sandbox of this `age` whose results the store lacks, and that the allocator has last asked for so long ago.
+    #[must_use]
+    pub fn of_unsent_results(self, age: Duration, since_request: Duration) -> Self {
+        Self {
+            results: self.results.max(age.saturating_sub(since_request) + UNSENT_RESULTS),
+            ..self
+        }
+    }
+
     /// `results`: how many the task has declared. `None`: nobody knows which of its files matter.
     #[must_use]
     pub fn deletion(
@@ -127,6 +138,23 @@ mod tests {
         let deletion = |results| retention.deletion(day / 2, 0, || results, || false);
         assert_eq!([None, Some(0), Some(1)].map(deletion), [Scratch; 3]);
         assert_eq!(retention.deletion(day / 2, 0, || Some(1), || true), ScratchAndResults);
+    }
+
+    #[test]
+    fn unsent_results_stay_as_long_as_their_job_and_while_they_are_asked_for() {
+        let days = |count: u64| Duration::from_hours(24 * count);
+        let retention = Retention {
+            scratch: days(7),
+            results: days(7),
+            is_below_floor: true,
+            lends_only: true,
+        };
+        for (age, since_request, expected) in
+            [(29, 29, Scratch), (31, 40, Everything), (90, 1, Scratch), (90, 31, Everything)]
+        {
+            let retention = retention.of_unsent_results(days(age), days(since_request));
+            assert_eq!(retention.deletion(days(age), 0, || Some(1), || false), expected, "{age}");
+        }
     }
 
     #[test]

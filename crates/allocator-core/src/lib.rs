@@ -20,7 +20,8 @@ pub use model::{
     accept, access, agent_status, agents, allocations, allowed_users, capability, command,
     constraint, domain, effect, epoch, executor, feedback, filter, fit, forecast, frameworks, gang,
     inverse, ledger, lending, limits, losses, maintenance, minimum, node, offer, pattern, quota,
-    record, report, request, reservation, roles, seat, shared_gpus, tasks, time_use, volume, wants,
+    record, report, request, reservation, roles, seat, secrets, shared_gpus, tasks, time_use,
+    volume, wants,
 };
 pub use policy::{
     acls, authorize, explain, queue,

@@ -48,6 +48,7 @@ pub mod request;
 pub mod reservation;
 pub mod roles;
 pub mod seat;
+pub mod secrets;
 pub(crate) mod settings;
 pub mod shared_gpus;
 pub(crate) mod slot;

@@ -11,6 +11,7 @@ use headroom_proto::v1::limits_client::LimitsClient;
 use headroom_proto::v1::node_docker_client::NodeDockerClient;
 use headroom_proto::v1::operator_client::OperatorClient;
 use headroom_proto::v1::scheduler_client::SchedulerClient;
+use headroom_proto::v1::secrets_client::SecretsClient;
 use headroom_proto::v1::{Cluster, GetClusterRequest};
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
@@ -54,6 +55,11 @@ impl Client {
     #[must_use]
     pub fn limits(&self) -> LimitsClient<Channel> {
         LimitsClient::new(self.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES)
+    }
+
+    #[must_use]
+    pub fn secrets(&self) -> SecretsClient<Channel> {
+        SecretsClient::new(self.channel.clone())
     }
 
     #[must_use]

@@ -27,14 +27,17 @@ impl Marker {
         let name = format!("{MARKER_PREFIX}{}", Uuid::new_v4().simple());
         let marker =
             fs::File::create_new(Path::new(path).join(&name)).map(|_| name).unwrap_or_default();
+        let mut placed = Self::for_reading(path);
+        placed.0.marker = marker;
+        placed.0.is_home = is_home;
+        placed
+    }
+
+    /// Without a file, so it gets no grant.
+    #[must_use]
+    pub fn for_reading(path: &str) -> Self {
         let inode = fs::metadata(path).map_or(0, |found| found.ino());
-        Self(ClientDirectory {
-            path: path.to_owned(),
-            marker,
-            inode,
-            is_home,
-            proof: String::new(),
-        })
+        Self(ClientDirectory { path: path.to_owned(), inode, ..ClientDirectory::default() })
     }
 }
 

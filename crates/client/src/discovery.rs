@@ -19,7 +19,7 @@ mod url;
 pub use address::Address;
 pub use allocators::Allocators;
 pub use cause::root_cause;
-pub use ensemble::NoSession;
+pub use ensemble::{NoSession, READABLE_ACL};
 pub use redirects::NoLeader;
 pub use settings::settings_error;
 pub use stream::Stream;

@@ -108,6 +108,7 @@ pub enum FileProblem {
     CheckpointFailed,
     CheckpointSkipped,
     ResultRefused,
+    ResultExpired,
     ResultLost,
 }
 

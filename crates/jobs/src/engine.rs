@@ -225,7 +225,12 @@ impl Engine {
                     }
                 })
             }
-            Effect::Persist(Record::Closing(..) | Record::Credential(..) | Record::Grant(..)) => {
+            Effect::Persist(
+                Record::Closing(..)
+                | Record::Credential(..)
+                | Record::Grant(..)
+                | Record::Secret(..),
+            ) => {
                 for number in self.unfinished.clone() {
                     self.forget_permit(number);
                 }

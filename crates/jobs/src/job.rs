@@ -255,6 +255,16 @@ impl Job {
         self.controller.permit.denial.is_some()
     }
 
+    /// What decides whether the token of a job opens this one.
+    #[must_use]
+    pub fn lineage(&self) -> headroom_allocator_core::authorize::Lineage {
+        headroom_allocator_core::authorize::Lineage {
+            job: Some(self.number()),
+            framework: self.framework,
+            parent_job: self.summary().parent_job,
+        }
+    }
+
     /// Whether its tasks must be confined now, whatever their templates say.
     #[must_use]
     pub fn confines(&self) -> bool {

@@ -58,7 +58,7 @@ impl Default for Limits {
             bytes_with_files: MAX_BYTES_WITH_FILES,
             uploads_per_order: 512,
             job_retention_ms: 30 * DAY_MS,
-            store_retention_ms: 7 * DAY_MS,
+            store_retention_ms: 30 * DAY_MS,
             poll_interval: POLL_INTERVAL,
         }
     }

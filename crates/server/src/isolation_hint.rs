@@ -61,32 +61,44 @@ impl Visibility {
     /// in them leads.
     pub fn hint(&self, errors: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
         let cause = errors.lines().rev().find_map(|line| self.cause(line, resolve))?;
-        Some(format!("this node isolates lent tasks from other machines: {cause}"))
+        Some(format!("this node isolates lent tasks: {cause}"))
     }
 
     fn cause(&self, line: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
         let lower = line.to_lowercase();
         let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
+        let mut words = line.split(|c: char| c.is_whitespace() || "'\"`‘’:(),".contains(c));
         if has(&["read-only file system"]) {
             let shared: String =
                 self.writable.iter().map(|path| format!(", {}", path.display())).collect();
+            // The first path may be that of the program.
+            let path = words.rfind(|word| word.starts_with('/')).map(Path::new);
+            let dir = path.map(resolve).and_then(|path| Some(path.parent()?.to_owned()));
+            let dir = dir.filter(|dir| dir.parent().is_some()).unwrap_or("DIRECTORY".into());
             return Some(format!(
-                "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; its operator can add to writable_paths"
+                "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}",
+                advice_for_path("writable_paths", &dir)
             ));
         }
         if has(&["address already in use", "eaddrinuse"]) {
             return Some("they cannot bind ports that its owners use; request some with --ports, and listen on $PORT0".to_owned());
         }
         if has(&UNREACHABLE) && (has(&LOOPBACK) || names_this_machine(line)) {
-            return Some("they cannot reach its local services".to_owned());
+            return Some(format!(
+                "they cannot reach its local services or the tasks of other people; {}",
+                advice("allowed_host_ports", port_in(&lower).unwrap_or("PORT"))
+            ));
         }
-        let words = line.split(|c: char| c.is_whitespace() || "'\"`‘’:(),".contains(c));
-        let hidden = words
-            .filter(|_| has(&MISSING))
-            .find_map(|word| self.hiding(&resolve(Path::new(word))))?;
+        let mut paths = words.filter(|_| has(&MISSING)).map(|word| resolve(Path::new(word)));
+        let (hidden, path) = paths.find_map(|path| Some((self.hiding(&path)?, path)))?;
+        // A program needs the files beside it, but /var/lib has those of all services.
+        let depth = hidden.components().count() + if hidden == Path::new("/var") { 2 } else { 1 };
+        let needed: PathBuf = path.components().take(depth).collect();
         Some(format!(
-            "{} is hidden from them; bring what the job needs into its working directory",
-            hidden.display()
+            "{} is hidden from them; send {} with the job, or {}",
+            hidden.display(),
+            path.display(),
+            advice_for_path("readable_paths", &needed)
         ))
     }
 
@@ -101,6 +113,28 @@ impl Visibility {
             .any(|shared| path.starts_with(shared) && shared.starts_with(hidden));
         (!is_shared).then_some(hidden)
     }
+}
+
+/// Names the line of `agent.toml` that opens a path.
+#[must_use]
+pub fn advice_for_path(setting: &str, path: &Path) -> String {
+    advice(setting, &format!("\"{}\"", path.display()))
+}
+
+fn advice(setting: &str, entry: &str) -> String {
+    format!("ask the node's owner for `{setting} = [{entry}]` in agent.toml")
+}
+
+/// The last port in a text such as `127.0.0.1:80` or `port 80`.
+fn port_in(line: &str) -> Option<&str> {
+    let port = |(at, separator): (usize, &str)| {
+        let digits = line[at + separator.len()..].split(|c: char| !c.is_ascii_digit()).next()?;
+        // The end of the address `::1` is no port.
+        (digits.parse::<u16>().is_ok() && !line[..at].ends_with(':')).then_some(digits)
+    };
+    ["port ", "port=", "127.0.0.1/", ":"]
+        .iter()
+        .find_map(|separator| line.rmatch_indices(separator).find_map(port))
 }
 
 /// Whether the text has an IPv4 address by which others reach this machine.
@@ -149,13 +183,20 @@ mod tests {
             writable: vec!["/home/shared".into()],
         };
         let hint = |errors| visibility.hint(errors, Path::to_owned).unwrap_or_default();
-        assert!(
-            hint("touch: cannot touch '/srv/x': Read-only file system").contains("/home/shared")
-        );
-        assert!(
-            hint("[Errno 2] No such file or directory: '/home/a/b'\n").contains("/home is hidden")
-        );
-        assert!(hint("connect to 127.0.0.1:6379: Connection timed out").contains("local services"));
+        for (errors, words) in [
+            ("touch: cannot touch '/srv/x': Read-only file system", "/dev/shm, /home/shared;"),
+            (
+                "/bin/sh: cannot create /srv/x: Read-only file system",
+                r#"writable_paths = ["/srv"]"#,
+            ),
+            ("[Errno 2] No such file or directory: '/home/a/b'\n", "/home is hidden"),
+            ("sh: /home/a/bin/b: not found", r#"`readable_paths = ["/home/a"]`"#),
+            ("connect to 127.0.0.1:6379: Connection timed out", "`allowed_host_ports = [6379]`"),
+            ("curl: (7) Failed to connect to localhost port 80: refused", "ports = [80]"),
+            ("connect to ::1: Operation not permitted", "ports = [PORT]"),
+        ] {
+            assert!(hint(errors).contains(words), "{}", hint(errors));
+        }
         for other in [
             "cat: /homework: No such file or directory",
             "cat: /home/shared/x: No such file or directory",

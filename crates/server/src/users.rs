@@ -41,6 +41,12 @@ fn groups_of(uid: u32) -> Vec<Gid> {
     groups.unwrap_or_default()
 }
 
+/// Whether the account is one of a service: below `UID_MIN` of login.defs(5), or among systemd's dynamic users.
+#[must_use]
+pub const fn is_system_account(uid: u32) -> bool {
+    matches!(uid, ..1_000 | 61_184..=65_519)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -27,6 +27,9 @@ pub struct Key(pub(crate) Arc<KeyPair>);
 /// A key can't be used.
 #[derive(Debug, Error)]
 pub enum KeyError {
+    /// Nothing can be encrypted.
+    #[error("the system gives no random numbers")]
+    NoRandomNumbers,
     /// The file can't be read or written.
     #[error("the key {}: {source}", path.display())]
     File {

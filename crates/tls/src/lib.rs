@@ -15,6 +15,7 @@ mod invitation;
 mod key;
 mod membership;
 mod own_certificate;
+mod sealing;
 mod secret;
 mod server;
 

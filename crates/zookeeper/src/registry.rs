@@ -29,7 +29,7 @@ use thiserror::Error;
 
 /// Mesos' clients take every child of the cluster's path for a master, except this one. Mesos keeps
 /// the replicas of its registry there.
-const REPLICAS: &str = "/log_replicas";
+pub const REPLICAS: &str = "/log_replicas";
 /// The registry's own node.
 pub const ROOT: &str = "/log_replicas/headroom";
 /// Half of what a request may have: as a node, a part of a batch repeats its values with backslashes.

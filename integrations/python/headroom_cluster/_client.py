@@ -160,6 +160,8 @@ class Client:
         if checkpoint:
             described["checkpoint"] = {"directory": checkpoint}
         job_description: Json = {"tasks": [described]}
+        if secrets := options._secret_names():
+            job_description["secrets"] = secrets
         if pool:
             described["is_pool"] = True
             job_description["lease_ms"] = round(min(pool.away_s, 3e9) * 1000)

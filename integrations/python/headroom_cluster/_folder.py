@@ -23,7 +23,7 @@ class Folder:
 
     def __init__(self, root: Path, *, is_checkout: bool) -> None:
         self._root = root.resolve()
-        rules = IgnoreRules.of_user(self._root) if is_checkout else None
+        rules = IgnoreRules.above(self._root) if is_checkout else None
         self._paths = {path.relative_to(self._root) for path in _walk(self._root, rules)}
         if is_checkout:
             for path in tracked_despite_rules(self._root):

@@ -1,4 +1,4 @@
-"""What Git ignores in a folder."""
+"""What Git ignores in a folder, and the usual files with secrets: the rules of `headroom run --dir`."""
 
 import json
 import os
@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from . import _glob
+
+# They come last, so a `!` in any of Git's files sends them.
+USUAL_SECRETS = (".env", ".env.*", ".ssh", ".aws", ".netrc", ".git-credentials")
 
 
 @dataclass(frozen=True)
@@ -22,26 +25,34 @@ class Rule:
 class IgnoreRules:
     """The first rule that matches decides."""
 
-    of_gitignore: tuple[Rule, ...] = ()
-    of_exclude: tuple[Rule, ...] = ()
+    rules: tuple[Rule, ...]
 
     @classmethod
-    def of_user(cls, root: Path) -> "IgnoreRules":
-        """Those for all repositories, if the folder is in one."""
-        if not any((folder / ".git").exists() for folder in (root, *root.parents)):
-            return cls()
-        named = os.fsdecode(_git(root, "config", "--path", "core.excludesFile")).rstrip()
-        usual = os.path.join(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "git/ignore")
-        return cls(of_exclude=tuple(_read(root, named or usual)))
+    def above(cls, root: Path) -> "IgnoreRules":
+        """Those from outside of a folder. One that its repository ignores is treated as in none: its user has named it."""
+        usual = tuple(rule for line in USUAL_SECRETS if (rule := _parse(root, line)))
+        top = next((folder for folder in (root, *root.parents) if (folder / ".git").exists()), None)
+        if top is None:
+            return cls(usual)
+        config = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
+        of_user = _git_path(top, "config", "--path", "core.excludesFile") or os.path.join(config, "git/ignore")
+        # In a linked working tree or a submodule, it is not in `.git`.
+        exclude = _git_path(top, "rev-parse", "--git-path", "info/exclude") or ".git/info/exclude"
+        of_git = cls((*_read(top, exclude), *_read(top, of_user)))
+        folder = top
+        for name in root.relative_to(top).parts:
+            of_git = of_git.enter(folder)
+            folder /= name
+            if of_git.ignores(folder, is_folder=True):
+                return cls(usual)
+        return cls(of_git.rules + usual)
 
     def enter(self, folder: Path) -> "IgnoreRules":
-        return IgnoreRules(
-            (*_read(folder, ".gitignore"), *self.of_gitignore), (*_read(folder, ".git/info/exclude"), *self.of_exclude)
-        )
+        return IgnoreRules((*_read(folder, ".gitignore"), *self.rules))
 
     def ignores(self, path: Path, is_folder: bool) -> bool:
         text = path.as_posix()
-        for rule in self.of_gitignore + self.of_exclude:
+        for rule in self.rules:
             relative = text.removeprefix(rule.base.as_posix()).lstrip("/")
             if (is_folder or not rule.only_folders) and rule.pattern.fullmatch(relative):
                 return not rule.is_negated
@@ -50,8 +61,13 @@ class IgnoreRules:
 
 def tracked_despite_rules(root: Path) -> list[Path]:
     """Git ignores no file that it tracks. Without Git or a repository there are none."""
-    listed = _git(root, "-c", "core.fsmonitor=", "ls-files", "-z", "--cached", "--ignored", "--exclude-standard")
+    rules = ["--exclude-standard", *(f"--exclude={pattern}" for pattern in USUAL_SECRETS)]
+    listed = _git(root, "-c", "core.fsmonitor=", "ls-files", "-z", "--cached", "--ignored", *rules)
     return [Path(os.fsdecode(name)) for name in listed.split(b"\0") if name]
+
+
+def _git_path(top: Path, *arguments: str) -> str:
+    return os.fsdecode(_git(top, *arguments)).rstrip()
 
 
 def _git(root: Path, *arguments: str) -> bytes:
@@ -65,7 +81,7 @@ def _read(folder: Path, name: str) -> list[Rule]:
     if not (folder / name).is_file():
         return []
     data = (folder / name).read_bytes()
-    # Windows PowerShell writes UTF-16.
+    # Windows PowerShell writes UTF-16. Git cannot read that, but its author means the same.
     lines = data.decode(json.detect_encoding(data), errors="replace").splitlines()
     return [rule for line in reversed(lines) if (rule := _parse(folder, line))]
 
@@ -75,7 +91,8 @@ def _parse(base: Path, line: str) -> Rule | None:
         line = line.rstrip()
     if not line or line.startswith("#"):
         return None
-    glob = line.removeprefix("!").removesuffix("/")
+    # To Git, braces are ordinary characters.
+    glob = re.sub(r"\\?([{}])", r"\\\1", line.removeprefix("!").removesuffix("/"))
     pattern = _glob.to_regex(glob.removeprefix("/") if "/" in glob else f"**/{glob}")
     if pattern is None:
         return None

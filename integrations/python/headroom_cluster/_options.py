@@ -28,6 +28,8 @@ class Options:
     requirements: str | os.PathLike[str] | Literal[False] | None = None
     """A `requirements.txt`, `uv.lock` or `pyproject.toml`. `None`: an `Executor` takes that of its project."""
     env: Mapping[str, str] = field(default_factory=dict)
+    secrets: Sequence[str] | None = None
+    """Names of `headroom secret set`, which the tasks get as variables. `None`: those that HEADROOM_SECRETS lists."""
     role: str = "*"
     retries: int = 0
     """For failures. A preempted task starts again in any case."""
@@ -45,6 +47,8 @@ class Options:
         for name, value in dict(self.env).items():
             if not isinstance(value, str):
                 raise TypeError(f"Options.env[{name!r}] must be a string, not {value!r}")
+        if isinstance(self.secrets, str | Mapping):
+            raise TypeError("Options.secrets is a list of names, such as ['HF_TOKEN']")
         if not isinstance(self.requirements or "", str | os.PathLike):
             raise TypeError(f"Options.requirements must be the path of a file, not {self.requirements!r}")
 
@@ -52,6 +56,11 @@ class Options:
         if self.revocable is None:
             return os.environ.get("HEADROOM_REVOCABLE", "").lower() not in ("", "0", "f", "false", "n", "no", "off")
         return self.revocable
+
+    def _secret_names(self) -> list[str]:
+        if self.secrets is None:
+            return [name for name in os.environ.get("HEADROOM_SECRETS", "").split(",") if name]
+        return list(self.secrets)
 
     def _is_guaranteed(self) -> bool:
         """Whether its user has ruled out lent resources."""

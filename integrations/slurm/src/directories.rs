@@ -19,6 +19,8 @@ pub(crate) struct Needs {
     pub(crate) in_home: Option<InHome>,
     /// The directories of output files that are in neither.
     pub(crate) output_dirs: Vec<String>,
+    /// The active environment of Python or Conda, if it is in neither, as in `/opt`.
+    pub(crate) environment_dir: Option<String>,
     /// This machine's name, if the script has its address, as the workers of Dask and Parsl do.
     pub(crate) calls_back_to: Option<String>,
 }
@@ -52,13 +54,15 @@ impl Needs {
         let files = files.filter(|pattern| !pattern.is_empty());
         let mut dirs: Vec<_> = files.filter_map(dir_of).filter(is_elsewhere).collect();
         dirs.dedup();
-        let environment = ["VIRTUAL_ENV", "CONDA_PREFIX"]
+        let environments = ["VIRTUAL_ENV", "CONDA_PREFIX"]
             .into_iter()
             // An image brings its own.
             .filter(|_| spec.image.is_empty())
             .filter_map(|name| fs::canonicalize(spec.environment.get(&Bytes::of(name))?.get()).ok())
-            .find(|dir| is_in_home(dir) && is_elsewhere(dir));
-        let in_home = match (dirs.iter().find(|dir| is_in_home(dir)), environment) {
+            .filter(is_elsewhere);
+        let (environment, site_environment): (Vec<_>, Vec<_>) =
+            environments.partition(|dir| is_in_home(dir));
+        let in_home = match (dirs.iter().find(|dir| is_in_home(dir)), environment.first()) {
             (Some(dir), _) => Some(InHome::Output(dir.display().to_string())),
             (None, Some(dir)) => Some(InHome::Environment(dir.display().to_string())),
             (None, None) => {
@@ -78,6 +82,10 @@ impl Needs {
             home,
             in_home,
             output_dirs: dirs.into_iter().filter_map(text).collect(),
+            environment_dir: site_environment
+                .into_iter()
+                .find(|dir| !dir.starts_with("/usr"))
+                .and_then(text),
             calls_back_to: nix::unistd::gethostname()
                 .ok()
                 .filter(|_| calls_back)
@@ -89,6 +97,8 @@ impl Needs {
     pub(crate) fn place_markers(&self) -> Vec<Marker> {
         let home = self.home.iter().map(|home| Marker::new(home, true));
         let others = self.output_dirs.iter().map(|dir| Marker::new(dir, false));
-        [Marker::new(&self.directory, false)].into_iter().chain(home).chain(others).collect()
+        let environment = self.environment_dir.iter().map(|dir| Marker::for_reading(dir));
+        let first = [Marker::new(&self.directory, false)];
+        first.into_iter().chain(home).chain(others).chain(environment).collect()
     }
 }

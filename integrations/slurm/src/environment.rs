@@ -1,16 +1,18 @@
 //! The variables that a job or step inherits: `--export`.
 
 use crate::spec::Bytes;
+use headroom_proto::jobs::SECRETS_VARIABLE;
 use std::{collections::BTreeMap, env, ffi::OsString};
 
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
 
 /// The beginnings of variables that describe the job or task in which `sbatch` was called.
-const OF_PARENT_JOB: [&str; 31] = [
+const OF_PARENT_JOB: [&str; 32] = [
     headroom_server::subcontainer::SOCKET_VARIABLE,
     "HEADROOM_GPU_",
     "HEADROOM_HIDDEN_PATHS",
     "HEADROOM_JOB",
+    "HEADROOM_READABLE_PATHS",
     "HEADROOM_WRITABLE_PATHS",
     "HEADROOM_SLURM_DIR",
     "HEADROOM_SLURM_STEP",
@@ -83,9 +85,19 @@ fn without_parent_job(mut own: Environment) -> Environment {
     own
 }
 
-/// What `--export` passes on of this process's variables.
+/// The secrets of the job that this process submits, or runs in.
+pub(crate) fn secret_names() -> Vec<String> {
+    let list = env::var(SECRETS_VARIABLE).unwrap_or_default();
+    list.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+/// What `--export` passes on of this process's variables. Each node gets the values of secrets from the allocator.
 pub(crate) fn export_own(list: &str) -> Environment {
-    export(list, &without_parent_job(env::vars_os().collect()))
+    let mut exported = export(list, &without_parent_job(env::vars_os().collect()));
+    for name in secret_names() {
+        exported.remove(&OsString::from(name));
+    }
+    exported
 }
 
 pub(crate) fn to_bytes<T: FromIterator<(Bytes, Bytes)>>(environment: &Environment) -> T {

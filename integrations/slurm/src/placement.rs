@@ -303,7 +303,7 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
     if !node.directory.as_ref().is_some_and(|access| access.isolates) {
         return found;
     }
-    let problem = |access: &DirectoryAccess| [&*access.problem, &access.lent_problem].concat();
+    let problem = |access: &DirectoryAccess| directories::problem(access, true).to_owned();
     let mut answers = node.other_directories.iter();
     if let Some(home) = needs.home.as_ref() {
         let problem = answers.next().map_or("it does not answer".to_owned(), problem);
@@ -325,7 +325,7 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
             });
         }
     }
-    for (dir, access) in needs.output_dirs.iter().zip(answers) {
+    for (dir, access) in needs.output_dirs.iter().zip(answers.by_ref()) {
         if !problem(access).is_empty() || !access.grant.is_empty() {
             found.push(Obstacle {
                 text: format!(
@@ -334,6 +334,12 @@ fn obstacles(node: &JobNode, needs: &Needs) -> Vec<Obstacle> {
                 effect: Effect::Excludes,
             });
         }
+    }
+    if let Some((dir, access)) = needs.environment_dir.as_ref().zip(answers.next())
+        && !access.lent_problem.is_empty()
+    {
+        let text = format!("would run without your environment {dir}: {}", access.lent_problem);
+        found.push(Obstacle { text, effect: Effect::Excludes });
     }
     if needs.calls_back_to.as_ref() == Some(&node.hostname) {
         let text =

@@ -461,6 +461,9 @@ fn framework(
             tasks: vec![one],
             gang: last_rank.map(|_| gang),
             later_nodes: placement.later_nodes,
+            secrets: environment::secret_names(),
+            opens_all_jobs: env::var(headroom_proto::jobs::MANAGE_JOBS_VARIABLE)
+                .is_ok_and(|value| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase())),
             ..v1::Job::default()
         }),
         login: login(),

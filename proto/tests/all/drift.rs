@@ -9,7 +9,7 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use std::{fs, path::Path};
 
-const HEADROOM: [&str; 17] = [
+const HEADROOM: [&str; 18] = [
     "resources",
     "container_options",
     "container",
@@ -27,6 +27,7 @@ const HEADROOM: [&str; 17] = [
     "inputs",
     "events",
     "limits",
+    "secrets",
 ];
 const MESOS: [&str; 8] =
     ["mesos", "scheduler", "executor", "master", "agent", "allocator", "maintenance", "quota"];

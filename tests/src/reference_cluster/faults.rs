@@ -50,7 +50,7 @@ pub struct FaultyCluster {
     daemons: Mutex<BTreeMap<Host, Daemon>>,
     zookeeper: Option<Mutex<ZooKeeper>>,
     standbys: Vec<Machine>,
-    _ensemble_dir: Workspace,
+    pub ensemble_dir: Workspace,
     /// It has no daemons of its own.
     pub base: ReferenceCluster,
 }
@@ -98,7 +98,7 @@ impl FaultyCluster {
             daemons.insert(Host::Node(node), agent.take()?);
         }
         let daemons = Mutex::new(daemons);
-        Some(Self { daemons, zookeeper, standbys, _ensemble_dir: ensemble_dir, base })
+        Some(Self { daemons, zookeeper, standbys, ensemble_dir, base })
     }
 
     /// An operator who reaches whichever allocator leads.
@@ -194,6 +194,11 @@ impl FaultyCluster {
         self.zookeeper().start_member(0);
     }
 
+    #[must_use]
+    pub fn registry_url(&self) -> String {
+        self.zookeeper().url("headroom")
+    }
+
     fn zookeeper(&self) -> MutexGuard<'_, ZooKeeper> {
         self.zookeeper.as_ref().expect("several allocators").lock().expect("no panic")
     }
@@ -202,7 +207,8 @@ impl FaultyCluster {
         self.daemons.lock().expect("no panic")
     }
 
-    fn machine(&self, host: Host) -> &Machine {
+    #[must_use]
+    pub fn machine(&self, host: Host) -> &Machine {
         match host {
             Host::Allocator(0) => &self.base.allocator,
             Host::Allocator(number) => &self.standbys[number - 1],

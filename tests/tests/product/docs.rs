@@ -268,6 +268,7 @@ documents! {
     protection: "docs/concepts/protection.md",
     rights: "docs/concepts/access-control.md",
     sandboxes: "docs/concepts/sandboxes.md" => (Git),
+    secrets: "docs/guides/secrets.md",
     security: "docs/guides/security.md" => (Curl, Python),
     services: "docs/guides/services.md",
     sharing: "docs/guides/roles-and-quotas.md",
@@ -314,7 +315,9 @@ const FRAMEWORK: &str = "docs/guides/frameworks-on-lent-servers.md";
 fn framework_on_lent_servers() {
     needs!(Curl, Python);
     let examples = root().join("examples");
-    let Some(mut cluster) = ReferenceCluster::without_nodes(&[(&examples, "/mnt/examples")]) else {
+    let Some(mut cluster) =
+        ReferenceCluster::without_nodes(&[(&examples, "/usr/local/src/examples")])
+    else {
         return;
     };
     cluster.join(0, "");
@@ -322,7 +325,7 @@ fn framework_on_lent_servers() {
     cluster.operator().out(&operator.text.replace("sudo ", ""));
     let files = cluster.operator().out("tar c token.json cluster.pem | base64 -w 0");
     let output = cluster.laptop.shell("ann").out(&format!(
-        "echo {files} | base64 -d | tar x; ln -s /mnt/examples; export HEADROOM_ADDRESS={}\n{}",
+        "echo {files} | base64 -d | tar x; ln -s /usr/local/src/examples; export HEADROOM_ADDRESS={}\n{}",
         cluster.address(),
         author.text
     ));
@@ -339,15 +342,17 @@ fn python_projects() {
     cluster.join_both(
         "task_environment = { PIP_FIND_LINKS = 'http://allocator:8000', PIP_NO_INDEX = '1' }",
     );
-    let _index = cluster.operator().spawn("exec python3 -m http.server -d /mnt/client/wheels 8000");
+    let _index = cluster
+        .operator()
+        .spawn("exec python3 -m http.server -d /usr/local/src/client/wheels 8000");
     let invitation = cluster.operator().out("headroom invite --person ann");
     let lines: String =
         blocks(PYTHON).into_iter().filter(Block::is_run).map(|block| block.text).collect();
     let output = cluster.laptop.shell("ann").out(&format!(
         "export PIP_NO_INDEX=1 PIP_FIND_LINKS=http://allocator:8000 PIP_TRUSTED_HOST=allocator
          umoci config --image oci:python $(env | sed -n 's/^PIP_/--config.env=&/p'); push python library/python:3.11
-         PIP_FIND_LINKS=/mnt/client/wheels
-         ln -s /mnt/headroom; cat > invitation.txt <<'END'\n{invitation}\nEND
+         PIP_FIND_LINKS=/usr/local/src/client/wheels
+         ln -s /usr/local/src/headroom; cat > invitation.txt <<'END'\n{invitation}\nEND
          set -xo pipefail\n{lines}"
     ));
     for block in blocks(PYTHON).iter().filter(|block| block.language == "text") {

@@ -1,13 +1,19 @@
 //! The proof that a closed cluster needs no trusted network: callers who lack a right try to use it, at
 //! each door, and all are refused by name with the way to get it. `cargo xtask test security` prints the
-//! table.
+//! table. It also checks that the owners and borrowers of lent servers are safe from each other without a setting.
 
 mod agents;
 mod attempts;
+mod borrowers;
 mod callers;
 mod delegation;
 mod eavesdropper;
+mod job_tokens;
 mod launches;
+mod node_accounts;
+mod node_owners;
+mod revocations;
+mod secrets;
 mod tasks;
 mod world;
 

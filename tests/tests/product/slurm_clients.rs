@@ -27,8 +27,8 @@ fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
     let installed = PathBuf::from(env::var(variable).expect("run by `cargo xtask test slurm`"));
     let mut cluster = ReferenceCluster::without_nodes(&[
         (&installed.join("venv"), "/home/ann/venv"),
-        (&installed, "/mnt/installed"),
-        (&source("clients"), "/mnt/clients"),
+        (&installed, "/usr/local/src/installed"),
+        (&source("clients"), "/usr/local/src/clients"),
     ])
     .expect("these tests need root");
     // Nextflow submits to this queue, and selects its jobs by it.
@@ -37,7 +37,7 @@ fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
     cluster.claimed_cpus = node_cpus;
     cluster.join_both("");
     cluster.login.shell("ann").out(
-            "cp -r /mnt/clients project; mkdir project/started data; for n in 1 2 3 4; do echo $n > data/$n; done
+            "cp -r /usr/local/src/clients project; mkdir project/started data; for n in 1 2 3 4; do echo $n > data/$n; done
             echo 'cd project; export VIRTUAL_ENV=~/venv PATH=~/venv/bin:$PATH PYTHONPATH=$PWD' >> .profile");
     cluster
 }
@@ -111,7 +111,7 @@ fn nextflow() -> String {
     let opens =
         opens.map(|package| format!("--add-opens=java.base/java.{package}=ALL-UNNAMED")).join(" ");
     format!(
-        "NXF_OFFLINE=true java {opens} -cp '/mnt/installed/nextflow/*' nextflow.cli.Launcher run -ansi-log false main.nf"
+        "NXF_OFFLINE=true java {opens} -cp '/usr/local/src/installed/nextflow/*' nextflow.cli.Launcher run -ansi-log false main.nf"
     )
 }
 
@@ -159,10 +159,11 @@ fn submitit_maps_a_function_over_jobs_on_two_nodes() {
 #[ignore = "cargo xtask test slurm"]
 fn a_job_says_why_apptainer_fails_in_it() {
     let prefix = env::var("HEADROOM_APPTAINER").expect("run by `cargo xtask test slurm`");
-    let installed = [(Path::new(&prefix), "/mnt/apptainer")];
+    let installed = [(Path::new(&prefix), "/usr/local/src/apptainer")];
     let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
     cluster.join(0, "");
-    let line = "mkdir -p image/bin; cp /bin/true image/bin; export PATH=/mnt/apptainer/bin:$PATH
+    let line =
+        "mkdir -p image/bin; cp /bin/true image/bin; export PATH=/usr/local/src/apptainer/bin:$PATH
         ! sbatch -QW -o out --wrap 'srun apptainer exec image true'; cat out";
     let out = cluster.login.shell("ann").out(line);
     assert!(

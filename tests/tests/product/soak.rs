@@ -9,7 +9,7 @@ use std::{
 
 use headroom_tests::{ImageRegistries, ReferenceCluster};
 
-const JOBS: &str = "/mnt/tests/soak/jobs.sh";
+const JOBS: &str = "/usr/local/src/tests/soak/jobs.sh";
 const KINDS: [&str; 3] = ["array", "image", "checkpoint"];
 /// In the order of `daemon_pids`.
 const DAEMONS: [&str; 3] = ["node1", "node2", "allocator"];

@@ -31,9 +31,9 @@ fn start_cluster(spark: &SparkUser) -> (ReferenceCluster, ImageRegistries) {
     let hadoop = TeamHadoop::installed();
     let mut installed = spark.installed();
     installed.extend(hadoop.iter().map(|(dir, path)| (dir.as_path(), *path)));
-    installed.push((Path::new(&pytorch), "/mnt/pytorch"));
-    installed.push((Path::new(&nginx), "/mnt/nginx"));
-    installed.push((&example, "/mnt/example"));
+    installed.push((Path::new(&pytorch), "/usr/local/src/pytorch"));
+    installed.push((Path::new(&nginx), "/usr/local/src/nginx"));
+    installed.push((&example, "/usr/local/src/example"));
     let (mut cluster, registries) = ImageRegistries::start(&installed).expect("this needs root");
     for node in &cluster.nodes {
         node.hide_java_and_python();
@@ -101,7 +101,7 @@ fn spark_hadoop_and_pytorch_share_nodes_with_a_web_server() {
     let owner = cluster.nodes[0].shell("root");
     owner.write_file("nginx.conf", NGINX);
     let _nginx = owner.spawn(
-        "yes page | head -c 20000 > page; exec /mnt/nginx/usr/sbin/nginx -p /srv -e stderr -c nginx.conf",
+        "yes page | head -c 20000 > page; exec /usr/local/src/nginx/usr/sbin/nginx -p /srv -e stderr -c nginx.conf",
     );
     owner.until(": > /dev/tcp/localhost/8080");
     let began = Instant::now();
@@ -113,7 +113,7 @@ fn spark_hadoop_and_pytorch_share_nodes_with_a_web_server() {
     cluster.login.shell("root").out("mkdir -m 1777 /mnt/data");
     let checksum = SparkUser::make_input(ann, "/mnt/data", ORDERS);
     cat.out(
-        "cp /mnt/example/* .; sed '1c #!/mnt/pytorch/bin/python' /mnt/pytorch/bin/torchrun > torchrun
+        "cp /usr/local/src/example/* .; sed '1c #!/usr/local/src/pytorch/bin/python' /usr/local/src/pytorch/bin/torchrun > torchrun
          install torchrun .local/bin",
     );
     let loss = train(cat, 1);

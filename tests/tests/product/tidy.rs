@@ -37,7 +37,7 @@ const OURS: [(&str, &[&str]); 22] = [
     ("sim", &["agent-core", "allocator-core", "jobs"]),
     ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
     ("sim/jobs", &["agent-core", "allocator", "allocator-core", "jobs", "proto", "sim"]),
-    ("tests", &["harness", "proto", "test-support"]),
+    ("tests", &["harness", "proto", "test-support", "tls"]),
     ("tests/harness", &["test-support"]),
 ];
 /// These do no I/O.

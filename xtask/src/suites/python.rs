@@ -7,7 +7,7 @@ use std::{path::PathBuf, process::Command};
 
 const MODULE: &str = "lent_servers";
 /// All Python that is linted and type-checked.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "integrations/python/headroom_cluster",
     "agent/src/runtime/supervisor/watch/build_environment.py",
     "benches/python",
@@ -15,6 +15,7 @@ const SOURCES: [&str; 9] = [
     "examples/pytorch",
     "tests/images",
     "tests/python",
+    "tests/security",
     "tests/slurm/clients",
     "tests/upgrade",
 ];

@@ -23,6 +23,7 @@ pub(super) fn run() -> Result<()> {
     let variables = [(PROGRAM, std::path::absolute(program)?), store::seaweedfs()?];
     ignored_tests::run("releases", "earlier_binary", 1, &variables)?;
     ignored_tests::run("lent_servers", "earlier_agent_", 1, &variables)?;
+    ignored_tests::run("security", "earlier_agent_", 1, &variables)?;
     ignored_tests::run("lent_servers", "store::upgrade::", 1, &variables)
 }
 

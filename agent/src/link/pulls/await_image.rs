@@ -46,7 +46,7 @@ impl Pulls {
             let request = wire::AwaitImageRequest {
                 framework_id: spec.framework.clone(),
                 agent_id: spec.agent.clone(),
-                user: spec.user.clone().unwrap_or_default(),
+                user: spec.user_name().cloned().unwrap_or_default(),
                 image: Some(wire::SandboxImage {
                     reference: reference.clone(),
                     login,

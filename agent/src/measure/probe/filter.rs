@@ -7,7 +7,7 @@ use aya::EbpfLoader;
 use aya_obj::generated::bpf_attach_type::{
     self, BPF_CGROUP_INET_EGRESS, BPF_CGROUP_INET4_CONNECT, BPF_CGROUP_INET6_CONNECT,
 };
-use headroom_agent_ebpf::network::{Rule, SocketClass};
+use headroom_agent_ebpf::network::Rule;
 use headroom_server::task_access::OPEN_LISTENER;
 
 use super::{
@@ -32,7 +32,7 @@ pub(crate) struct FilterPrograms {
     programs: Vec<CgroupProgram>,
     rules: OwnedFd,
     ports: OwnedFd,
-    classes: OwnedFd,
+    owners: OwnedFd,
 }
 
 impl FilterPrograms {
@@ -54,7 +54,7 @@ impl FilterPrograms {
             programs: programs.collect::<Result<_, _>>()?,
             rules: map_fd(&ebpf, "NETWORK_RULES")?,
             ports: map_fd(&ebpf, "HOST_PORTS")?,
-            classes: map_fd(&ebpf, "SOCKET_CLASSES")?,
+            owners: map_fd(&ebpf, "TASK_OWNERS")?,
         })
     }
 
@@ -62,18 +62,17 @@ impl FilterPrograms {
         self.programs.iter().try_for_each(|program| program.attach(cgroup))
     }
 
-    /// Whether the cgroup has these programs, or those of an earlier agent.
-    pub(crate) fn are_on(&self, cgroup: &Path) -> io::Result<bool> {
-        self.programs.first().map_or(Ok(false), |program| program.is_on(cgroup))
-    }
-
     pub(crate) fn allow_port(&self, port: u16) -> io::Result<()> {
         bpf::update(&self.ports, &port.to_ne_bytes(), &[1])
     }
 
-    /// Lets isolated tasks reach the sockets in this cgroup and its descendants.
-    pub(crate) fn allow_cgroup(&self, cgroup_id: u64) -> io::Result<()> {
-        bpf::update(&self.classes, &cgroup_id.to_ne_bytes(), &[SocketClass::Lent as u8])
+    /// Says whose task a cgroup is, with its descendants. `None` forgets the cgroup.
+    pub(crate) fn set_owner(&self, cgroup_id: u64, owner: Option<u64>) -> io::Result<()> {
+        let key = cgroup_id.to_ne_bytes();
+        match owner {
+            Some(owner) => bpf::update(&self.owners, &key, &owner.to_ne_bytes()),
+            None => bpf::delete(&self.owners, &key),
+        }
     }
 
     /// `None` removes the network's rule.

@@ -90,11 +90,6 @@ impl CgroupProgram {
     pub(super) fn link(&self, cgroup: &Path) -> io::Result<OwnedFd> {
         bpf::link(&self.fd, self.hook, &std::fs::File::open(cgroup)?)
     }
-
-    /// Whether the cgroup has this program, or that of an earlier agent.
-    pub(super) fn is_on(&self, cgroup: &Path) -> io::Result<bool> {
-        attached::exists(self.name, self.hook, cgroup)
-    }
 }
 
 /// A descriptor of a loaded program that outlives `ebpf`.

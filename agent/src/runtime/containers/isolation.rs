@@ -2,16 +2,15 @@
 
 mod grants;
 pub mod local_proof;
-mod strict;
+mod scope;
+mod system_files;
 
 use grants::DirectoryGrants;
+pub(crate) use scope::{Launcher, Scope};
 
 use super::{ContainerSpec, Layout, batch::container_of};
 use crate::{
-    cgroup::Class,
-    config::{Config, IsolationMode},
-    runtime::supervisor::TaskUser,
-    sys::mount_api::can_isolate,
+    cgroup::Class, config::Config, runtime::supervisor::TaskUser, sys::mount_api::can_isolate,
 };
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
 use headroom_server::isolation_hint::Visibility;
@@ -19,7 +18,6 @@ use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
     io,
-    net::{SocketAddr, ToSocketAddrs as _, UdpSocket},
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -51,8 +49,8 @@ pub struct Isolation {
     /// The home of its user's account, which may be a link to one of those.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account_home: Option<PathBuf>,
-    /// Only on a strict node: what stays visible in the hidden paths. The task can read nothing else but system
-    /// directories and its own.
+    /// What stays visible in the hidden paths. The task can read nothing else but system directories and its own.
+    /// `None`: it can read all that is not hidden.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub readable_paths: Option<Vec<PathBuf>>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -60,9 +58,17 @@ pub struct Isolation {
     /// The node's crash handler gets none of its core dumps.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub avoids_crash_handler: bool,
+    /// Whether `exec --debug` may trace it although it has `readable_paths`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_debugger: bool,
 }
 
 impl Isolation {
+    /// False if the task has namespaces only for its image.
+    pub(crate) const fn hides_node(&self) -> bool {
+        !self.hidden_paths.is_empty()
+    }
+
     /// The directories of the node in which the task may write.
     pub(crate) fn shared(&self) -> impl Iterator<Item = &PathBuf> {
         self.writable_paths.iter().chain(&self.granted_home).chain(&self.granted_dir)
@@ -71,7 +77,15 @@ impl Isolation {
     /// All that the task can read, apart from where it may write. `None`: whatever it sees.
     pub(crate) fn readable_dirs(&self) -> Option<Vec<PathBuf>> {
         let listed = self.readable_paths.as_ref()?.iter().cloned();
-        Some(strict::SYSTEM_DIRS.iter().chain(&["/run"]).map(PathBuf::from).chain(listed).collect())
+        // Slurm's commands in a job are this program, whose file an upgrade may have replaced.
+        Some(
+            system_files::SYSTEM_DIRS
+                .iter()
+                .chain(&["/run", "/proc/self/exe"])
+                .map(PathBuf::from)
+                .chain(listed)
+                .collect(),
+        )
     }
 
     pub(crate) fn visibility(&self) -> Visibility {
@@ -86,70 +100,71 @@ impl Isolation {
 /// The node's rule for isolating tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct IsolationPolicy {
-    /// `None`: no task is isolated.
-    isolation: Option<Isolation>,
+    scope: Scope,
+    /// What the settings say. [`system_files::hide_others`] completes it at each launch.
+    isolation: Isolation,
     grants: DirectoryGrants,
-    /// The allocator confines nobody who calls from its own machine, which may not be this one.
-    pub(crate) is_allocator_remote: bool,
+    has_remote_allocator: bool,
+    /// False if the node is known to lack something that isolation needs.
+    pub(crate) is_enforceable: bool,
 }
 
 impl IsolationPolicy {
     pub(crate) fn new(config: &Config) -> Self {
-        let isolation = Self::isolation_of(config);
-        if isolation.is_some() {
+        if config.isolates() {
             config.path_problems().iter().for_each(|problem| warn!("{problem}"));
         }
-        Self { isolation, grants: DirectoryGrants::new(config), is_allocator_remote: false }
-    }
-
-    fn isolation_of(config: &Config) -> Option<Isolation> {
-        config.isolates().then(|| {
-            let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
-            let hidden_paths = always.chain(config.hidden_paths.iter().cloned()).collect();
-            Isolation {
-                hidden_paths,
-                writable_paths: config.writable_paths.clone(),
-                readable_paths: config.is_strict().then(|| config.readable_paths.clone()),
-                denies_huge_pages: !config.lent_huge_pages,
-                avoids_crash_handler: !config.lent_core_dumps,
-                ..Isolation::default()
-            }
-        })
-    }
-
-    pub(crate) const fn is_on(&self) -> bool {
-        self.isolation.is_some()
-    }
-
-    fn is_strict(&self) -> bool {
-        self.isolation.as_ref().is_some_and(|it| it.readable_paths.is_some())
+        Self {
+            scope: Scope::of(config),
+            isolation: config.isolation_of_tasks(),
+            grants: DirectoryGrants::new(config),
+            has_remote_allocator: config.has_remote_allocator,
+            is_enforceable: true,
+        }
     }
 
     /// Whether the container can reach paths that the settings have closed since its launch.
     pub(crate) fn is_stricter_than(&self, spec: &ContainerSpec) -> bool {
-        let Some(present) = self.isolation.as_ref().filter(|_| !spec.is_outer()) else {
+        if self.scope == Scope::Nobody || spec.is_outer() {
             return false;
+        }
+        let is_strict = self.scope == Scope::Strict;
+        let Some(earlier) = spec.isolation.as_ref().filter(|it| it.hides_node()) else {
+            return is_strict;
         };
-        // That of an image alone hides nothing.
-        let Some(earlier) = spec.isolation.as_ref().filter(|it| !it.hidden_paths.is_empty()) else {
-            return self.is_strict();
-        };
+        let present = &self.isolation;
         let mut hidden_by_settings = present.hidden_paths.iter().skip(ALWAYS_HIDDEN.len());
         hidden_by_settings.any(|path| !earlier.hidden_paths.contains(path))
             || earlier.writable_paths.iter().any(|path| !present.writable_paths.contains(path))
-            || strict::shows_less(present, earlier)
+            || earlier
+                .readable_paths
+                .as_ref()
+                .map_or(is_strict, |readable| system_files::shows_less(present, readable))
     }
 
-    /// `None`: lent tasks that are confined, or are not, run without isolation.
-    pub(crate) fn grants(&self, is_confined: bool) -> Option<&DirectoryGrants> {
-        (self.is_on() && (is_confined || self.is_allocator_remote || self.is_strict()))
-            .then_some(&self.grants)
+    /// Whether the lent processes of this launcher are isolated.
+    pub(crate) fn isolates(&self, launcher: Launcher) -> bool {
+        let is_local_user = launcher == Launcher::User && !self.has_remote_allocator;
+        // A user of this machine can see it anyway, so a missing feature does not stop their tasks.
+        let launcher =
+            if is_local_user && !self.is_enforceable { Launcher::Trusted } else { launcher };
+        self.scope.includes(launcher, self.has_remote_allocator)
     }
 
-    /// Isolates the container if it is a lent process from another machine, or has an image. `is_accepted`: its launcher
-    /// does not mind, though it may be a user of this machine.
-    pub(crate) fn apply(&self, spec: &mut ContainerSpec, is_accepted: bool) {
-        self.apply_to_lent(spec, is_accepted && Uid::effective().is_root() && can_isolate());
+    /// `None`: the launcher's tasks need none.
+    pub(crate) fn grants(&self, launcher: Launcher) -> Option<&DirectoryGrants> {
+        // A client that is not confined now may be when its job starts.
+        (self.scope >= Scope::Everybody || self.isolates(launcher)).then_some(&self.grants)
+    }
+
+    /// Whether an isolated task without a grant sees this path.
+    pub(crate) fn shows(&self, path: &Path) -> bool {
+        shows(self.isolation.clone(), path)
+    }
+
+    /// Isolates the container if it is a lent process of such a launcher, or has an image.
+    pub(crate) fn apply(&self, spec: &mut ContainerSpec, launcher: Launcher) {
+        self.apply_to_lent(spec, launcher);
         if let Some(image) = spec.image.as_ref().filter(|_| spec.isolation.is_none()) {
             // Without its image it could write there too.
             let volumes = spec
@@ -171,23 +186,20 @@ impl IsolationPolicy {
         }
     }
 
-    fn apply_to_lent(&self, spec: &mut ContainerSpec, is_accepted: bool) {
-        let proof = spec.env.remove(local_proof::VARIABLE).filter(|_| !self.is_strict());
+    fn apply_to_lent(&self, spec: &mut ContainerSpec, launcher: Launcher) {
+        let proof = spec.env.remove(local_proof::VARIABLE).filter(|_| self.scope != Scope::Strict);
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
         let home_grants =
             spec.env.remove(HOME_GRANTS_VARIABLE).filter(|_| self.grants.shares_homes);
-        let is_lent_process = spec.class == Class::Revocable && spec.docker.is_none();
-        let may_be_remote = self.grants(spec.no_new_privs || is_accepted).is_some();
-        let Some(isolation) = self.isolation.as_ref().filter(|_| is_lent_process && may_be_remote)
-        else {
+        if spec.class != Class::Revocable || spec.docker.is_some() || !self.isolates(launcher) {
             return;
-        };
+        }
         let user = TaskUser::of(spec).map(|user| user.map_or(Uid::effective(), |it| it.ids().0));
         if proof.zip(user.as_ref().ok()).is_some_and(|(it, uid)| local_proof::is_valid(&it, *uid)) {
             return;
         }
-        let mut isolation = isolation.clone();
-        strict::close(&mut isolation);
+        let mut isolation = self.isolation.clone();
+        system_files::hide_others(&mut isolation);
         if let Ok(uid) = user {
             let home = home_grants.and_then(|grants| self.grants.verify(&grants, uid));
             // Between two mounts, files could be neither renamed nor linked.
@@ -225,14 +237,26 @@ impl Config {
         all.filter_map(problem).collect()
     }
 
+    fn isolation_of_tasks(&self) -> Isolation {
+        let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
+        let readable = self.readable_paths.iter().chain(&self.task_ca_file);
+        Isolation {
+            hidden_paths: always.chain(self.hidden_paths.iter().cloned()).collect(),
+            writable_paths: self.writable_paths.clone(),
+            readable_paths: Some(readable.cloned().collect()),
+            denies_huge_pages: !self.lent_huge_pages,
+            avoids_crash_handler: !self.lent_core_dumps,
+            allows_debugger: !self.is_strict(),
+            ..Isolation::default()
+        }
+    }
+
     /// Whether the file is in a place that isolated tasks see.
     #[must_use]
     pub fn shows_to_tasks(&self, path: &Path) -> bool {
-        let Some(mut isolation) = IsolationPolicy::isolation_of(self) else { return true };
-        strict::close(&mut isolation);
-        isolation.hidden_paths.extend(["/tmp", "/var/tmp", "/dev/shm"].map(PathBuf::from));
+        let mut isolation = self.isolation_of_tasks();
         isolation.hidden_paths.push(self.state_dir.clone());
-        isolation.visibility().hiding(path).is_none()
+        shows(isolation, path)
     }
 
     /// Why this node runs no images without Docker. `None`: it does.
@@ -246,32 +270,35 @@ impl Config {
         }
     }
 
-    /// Whether lent tasks from other machines are isolated on this node.
+    /// Whether this node isolates any lent tasks.
     #[must_use]
     pub const fn isolates(&self) -> bool {
-        match self.isolation {
-            IsolationMode::Auto => self.lend_only,
-            IsolationMode::On | IsolationMode::Strict => true,
-            IsolationMode::Off => false,
-        }
+        !matches!(Scope::of(self), Scope::Nobody)
     }
+
+    /// Whether it also isolates those of its own users and of the operator.
+    #[must_use]
+    pub const fn isolates_everybody(&self) -> bool {
+        matches!(Scope::of(self), Scope::Everybody | Scope::Strict)
+    }
+
+    /// Whether the node lends only while it can isolate, because its lent tasks come from other machines.
+    #[must_use]
+    pub const fn lends_only_with_isolation(&self) -> bool {
+        self.is_strict() || self.isolates() && self.has_remote_allocator
+    }
+}
+
+fn shows(mut isolation: Isolation, path: &Path) -> bool {
+    system_files::hide_others(&mut isolation);
+    isolation.hidden_paths.extend(["/tmp", "/var/tmp", "/dev/shm"].map(PathBuf::from));
+    isolation.visibility().hiding(path).is_none()
 }
 
 /// A home outside `/home`, which is hidden anyway.
 fn is_home_of_person(uid: Uid, home: &Path) -> bool {
     let is_own = PEOPLE.contains(&uid.as_raw()) && home.components().count() > 2;
     is_own && !home.starts_with("/home")
-}
-
-/// Whether `HOST:PORT` is an address of this machine. Sends nothing.
-pub(crate) fn is_this_machine(place: &str) -> bool {
-    let is_own = |address: SocketAddr| -> io::Result<bool> {
-        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-        socket.connect(address)?;
-        let source = socket.local_addr()?.ip();
-        Ok(source == address.ip() || source.is_loopback())
-    };
-    place.to_socket_addrs().is_ok_and(|mut all| all.any(|one| is_own(one).unwrap_or(false)))
 }
 
 /// Has the private `/tmp` and `/var/tmp` of the container with the state files in `dir`. They are on the disk,
@@ -296,32 +323,47 @@ mod tests {
     use super::*;
     use crate::runtime::containers::{docker::DockerSpec, spec::tests::spec};
 
-    fn isolated(settings: &str, is_allocator_remote: bool, mut spec: ContainerSpec) -> bool {
+    fn isolation(settings: &str, mut spec: ContainerSpec) -> Option<Isolation> {
         let policy = IsolationPolicy::new(&toml::from_str(settings).expect("settings"));
-        IsolationPolicy { is_allocator_remote, ..policy }.apply(&mut spec, false);
+        policy.apply(&mut spec, Launcher::Confined);
         assert!(spec.isolation.is_none() || spec.no_new_privs);
-        spec.isolation.is_some()
+        spec.isolation
+    }
+
+    fn lent() -> ContainerSpec {
+        ContainerSpec { class: Class::Revocable, ..spec() }
     }
 
     #[test]
-    fn lent_processes_from_other_machines_are_isolated() {
-        let local = ContainerSpec { class: Class::Revocable, ..spec() };
-        let remote = ContainerSpec { no_new_privs: true, ..local.clone() };
-        let lend_only = "lend_only = true";
-        assert!(isolated(lend_only, false, remote.clone()));
-        assert!(isolated("isolation = 'on'", false, remote.clone()));
-        assert!(isolated(lend_only, true, local.clone()), "a user of the allocator's machine");
-        assert!(!isolated(lend_only, false, local));
-        assert!(!isolated("", true, remote.clone()));
-        assert!(!isolated("lend_only = true\nisolation = 'off'", true, remote.clone()));
+    fn only_lent_processes_are_isolated() {
+        assert!(isolation("", lent()).is_some());
         let docker = Some(DockerSpec::default());
-        assert!(!isolated(lend_only, true, ContainerSpec { docker, ..remote }));
-        assert!(!isolated("isolation = 'on'", true, spec()), "it is guaranteed");
+        assert!(isolation("isolation = 'on'", ContainerSpec { docker, ..lent() }).is_none());
+        assert!(isolation("isolation = 'on'", spec()).is_none(), "it is guaranteed");
     }
 
     #[test]
-    fn loopback_is_this_machine() {
-        assert!(is_this_machine("127.0.0.1:5050") && is_this_machine("127.0.1.1:5050"));
-        assert!(!is_this_machine("no port"));
+    fn a_task_sees_system_files_and_what_is_listed() {
+        let settings = "readable_paths = ['/var/listed']\ntask_ca_file = '/etc/site/ca.pem'";
+        let visibility = isolation(settings, lent()).expect("isolation").visibility();
+        for path in ["/usr/bin/env", "/etc/passwd", "/var/listed/data", "/etc/site/ca.pem"] {
+            assert_eq!(visibility.hiding(Path::new(path)), None, "{path}");
+        }
+        for path in ["/var/log/syslog", "/etc/site/key.pem", "/usr/local/etc/app"] {
+            assert!(visibility.hiding(Path::new(path)).is_some(), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_running_task_is_preempted_for_a_setting_and_not_for_a_default() {
+        let is_preempted = |settings: &str, isolation: &Isolation| {
+            let policy = IsolationPolicy::new(&toml::from_str(settings).expect("settings"));
+            policy.is_stricter_than(&ContainerSpec { isolation: Some(isolation.clone()), ..lent() })
+        };
+        let listed = isolation("readable_paths = ['/var']", lent()).expect("isolation");
+        assert!(!is_preempted("readable_paths = ['/var']", &listed) && is_preempted("", &listed));
+        let sees_all = Isolation { readable_paths: None, ..listed };
+        assert!(!is_preempted("lend_only = true", &sees_all));
+        assert!(is_preempted("isolation = 'strict'", &sees_all));
     }
 }

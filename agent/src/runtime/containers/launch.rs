@@ -38,7 +38,7 @@ pub struct Containerizer {
     fetch: Fetch,
     rotation: Rotation,
     pub(super) swap: SwapPolicy,
-    pub(super) network: Option<crate::runtime::network::NetworkFilter>,
+    pub(super) network: Option<super::LazyNetworkFilter>,
 }
 
 impl Containerizer {

@@ -19,6 +19,7 @@ use std::{
     io,
     os::{fd::AsRawFd as _, unix::fs::OpenOptionsExt as _},
     path::{Component, Path, PathBuf},
+    time::SystemTime,
 };
 
 /// A directory that is nested more deeply on the way to a result stays whole.
@@ -46,11 +47,22 @@ impl Layout {
         kept
     }
 
-    /// Lets a lent task's results go when the disk is below its floor. `count`: how many of them the store has.
+    /// Lets a task's results go at their age, or when the disk is below its floor. `count`: how many of them the store has.
     pub(crate) fn mark_stored(&self, id: &str, count: usize) {
         if self.declared_results(id).is_some_and(|declared| declared.len() <= count) {
             let _ = fs::rename(self.result_list(id), self.stored_result_list(id));
         }
+    }
+
+    /// Results that the store has not taken stay for as long as the allocator asks for them.
+    pub(crate) fn note_results_wanted(&self, id: &str) {
+        let _ =
+            File::open(self.result_list(id)).and_then(|list| list.set_modified(SystemTime::now()));
+    }
+
+    /// When they were declared or last asked for. `None`: the store has them, or the task has none.
+    pub(crate) fn unsent_results_wanted_at(&self, id: &str) -> Option<SystemTime> {
+        fs::metadata(self.result_list(id)).and_then(|list| list.modified()).ok()
     }
 
     pub(crate) fn has_stored_results(&self, id: &str) -> bool {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::docker::{DockerContext, DockerSpec, Volume};
-use super::{Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
+use super::{CheckKind, Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
 use crate::cgroup::{Class, Controller};
 use crate::runtime::outputs::Rotation;
 use crate::sandbox::archive::Selection;
@@ -60,6 +60,12 @@ pub struct ContainerSpec {
     /// Name or number of the user. Default: the agent's user.
     #[serde(default)]
     pub user: Option<String>,
+    /// Set if `user` is the number of a person who has no account on the node: the name that the task sees for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_name: Option<String>,
+    /// Files of the node's `/etc`, each with what the task gets in its place, once its supervisor has written that.
+    #[serde(skip)]
+    pub replaced_files: BTreeMap<&'static str, PathBuf>,
     /// Whether its resources are guaranteed or lent.
     pub class: Class,
     /// Requested CPUs. They determine the cgroup's weight.
@@ -183,9 +189,6 @@ pub struct JobOfTask {
     pub checkpoint_directory: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hosts: BTreeMap<String, String>,
-    /// What the task gets as `/etc/hosts`, once its supervisor has written that. `None`: the node's.
-    #[serde(skip)]
-    pub hosts_file: Option<PathBuf>,
 }
 
 /// As in task.proto.
@@ -291,8 +294,20 @@ impl ContainerSpec {
         })
     }
 
-    pub(crate) fn hosts_file(&self) -> Option<&PathBuf> {
-        self.job.as_ref()?.hosts_file.as_ref()
+    /// Its user, by name also if it runs under the number of a person.
+    pub(crate) fn user_name(&self) -> Option<&String> {
+        self.account_name.as_ref().or(self.user.as_ref())
+    }
+
+    /// Replaces its user, also in its checks.
+    pub(crate) fn run_as_number(&mut self, uid: u32) {
+        self.account_name = self.user.replace(uid.to_string());
+        let health = self.monitoring.health.iter_mut().map(|health| &mut health.check);
+        for check in health.chain(&mut self.monitoring.check) {
+            if let CheckKind::Command { user, .. } = &mut check.kind {
+                user.take_if(|user| self.account_name.as_ref() == Some(user));
+            }
+        }
     }
 
     /// The name of its image, of either kind.
@@ -378,6 +393,14 @@ impl ContainerSpec {
 }
 
 impl Command {
+    /// Without arguments. A line for the shell may begin with the value of a variable, so it is `sh`.
+    pub(crate) fn program(&self) -> &str {
+        match self {
+            Command::Shell(_) => "sh",
+            Command::Argv(argv) => argv.first().map_or("", String::as_str),
+        }
+    }
+
     /// For people, and cut if it is long.
     pub(crate) fn line(&self) -> String {
         const MAX_CHARS: usize = 2_000;
@@ -483,6 +506,8 @@ pub(super) mod tests {
             package_cache: None,
             node_files: Vec::new(),
             starts_containers: false,
+            account_name: None,
+            replaced_files: Default::default(),
             volumes: Vec::new(),
             mounts: Vec::new(),
             gpus: Vec::new(),

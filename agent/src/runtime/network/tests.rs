@@ -1,7 +1,7 @@
 //! The filter in the real kernel. All listeners are the test's own, in its own network namespaces.
 
 use super::{
-    NetworkFilter, NetworkPolicy,
+    NetworkFilter, NetworkPolicy, TaskOwner,
     testbed::{Testbed, bind_in, connect_from, run, send_from, socket_in},
 };
 use crate::cgroup::{Class, Group};
@@ -43,7 +43,7 @@ fn an_isolated_task_reaches_only_what_is_open_to_it() {
     let task = testbed.task(Class::Revocable, "isolated");
     filter.attach(&task).and_then(|()| filter.attach(&task)).expect("attached");
     services_of_the_host_are_closed(&testbed, &task);
-    lent_tasks_and_headroom_are_open(&testbed, &task);
+    only_tasks_of_the_same_owner_and_headroom_are_open(&testbed, &filter, &task);
     denied_networks_are_closed(&testbed, &task);
     a_new_docker_bridge_is_closed(&testbed, &task);
 
@@ -54,7 +54,8 @@ fn an_isolated_task_reaches_only_what_is_open_to_it() {
     packets_are_filtered_without_the_check_at_connect(&task);
 
     let policy = NetworkPolicy { allowed_host_ports: vec![5432], ..NetworkPolicy::default() };
-    let _next = NetworkFilter::load(policy, &testbed.tree).expect("the next agent's filter");
+    let next = NetworkFilter::load(policy, &testbed.tree).expect("the next agent's filter");
+    next.attach(&task).expect("attached");
     assert_eq!(reach(&task, "127.0.0.1:3128"), [REFUSED; 2]);
     assert_eq!(reach(&task, "127.0.0.1:5432"), [OPEN; 2]);
 }
@@ -92,16 +93,43 @@ fn services_of_the_host_are_closed(testbed: &Testbed, task: &Group) {
     assert_eq!(kind(connect_from(task, "127.0.0.1:81")), REFUSED);
 }
 
-fn lent_tasks_and_headroom_are_open(testbed: &Testbed, task: &Group) {
-    let peer = testbed.task(Class::Revocable, "peer");
-    for (cgroup, port) in [(task, 7001), (&*peer, 7002), (&testbed.tree.supervisors(), 7003)] {
+fn only_tasks_of_the_same_owner_and_headroom_are_open(
+    testbed: &Testbed,
+    filter: &NetworkFilter,
+    task: &Group,
+) {
+    let [peer, of_bob, of_account] =
+        ["peer", "bob", "account"].map(|name| testbed.task(Class::Revocable, name));
+    for (cgroup, owner) in [
+        (task, TaskOwner::Principal("ann".into())),
+        (&peer, TaskOwner::Principal("ann".into())),
+        (&of_bob, TaskOwner::Principal("bob".into())),
+        (&of_account, TaskOwner::Account("ann".into())),
+    ] {
+        filter.register(cgroup, &owner).expect("registered");
+    }
+    // The table is pruned meanwhile.
+    for number in 0..100 {
+        let short = testbed.task(Class::Revocable, &format!("short-{number}"));
+        filter.register(&short, &TaskOwner::Account("cat".into())).expect("registered");
+        short.remove().expect("removed");
+    }
+    for (cgroup, port, expected) in [
+        (task, 7001, OPEN),
+        (&*peer, 7002, OPEN),
+        (&*of_bob, 7003, REFUSED),
+        (&*of_account, 7004, REFUSED),
+        (&testbed.tree.supervisors(), 7005, REFUSED),
+    ] {
         let at = format!("[::]:{port}");
         let listener = bind_in(cgroup, &at, libc::SOCK_STREAM);
         listen(&listener, Backlog::MAXCONN).expect("a listener");
         let datagrams = UdpSocket::from(bind_in(cgroup, &at, libc::SOCK_DGRAM));
         for host in HOST {
-            assert_eq!(reach(task, &format!("{host}:{port}")), [OPEN; 2], "{host}:{port}");
-            assert_eq!(datagrams.recv(&mut [0; 8]).expect(host), 5);
+            assert_eq!(reach(task, &format!("{host}:{port}")), [expected; 2], "{host}:{port}");
+            if expected == OPEN {
+                assert_eq!(datagrams.recv(&mut [0; 8]).expect(host), 5);
+            }
         }
         TcpStream::connect(("127.0.0.1", port)).expect("the node reaches the task");
     }

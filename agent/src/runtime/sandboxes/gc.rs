@@ -73,6 +73,13 @@ pub fn collect(layout: &Layout, retention: Retention, now: SystemTime) -> Collec
                         continue;
                     }
                     let results = std::cell::LazyCell::new(|| layout.kept_paths(&id));
+                    let is_old = age > retention.results;
+                    let retention =
+                        match is_old.then(|| layout.unsent_results_wanted_at(&id)).flatten() {
+                            Some(at) => retention
+                                .of_unsent_results(age, now.duration_since(at).unwrap_or_default()),
+                            None => retention,
+                        };
                     let deletion = retention.deletion(
                         age,
                         later_attempts,
@@ -212,6 +219,8 @@ mod tests {
             fs::File::open(&run).unwrap().set_modified(now - WEEK).unwrap();
             assert_eq!(collect(&layout, MIN_AGE, now).faults, [""; 0]);
             assert_eq!(files.map(|file| file.exists()), left, "{list}");
+            assert_eq!(collect(&layout, MIN_AGE, now + MIN_AGE).removed, 0, "they are unsent");
+            layout.mark_stored("c1", 1);
             assert_eq!(collect(&layout, MIN_AGE, now + MIN_AGE).removed, 1);
             assert!(!layout.result_list("c1").exists());
         }

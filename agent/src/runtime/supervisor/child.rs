@@ -19,7 +19,7 @@ use thiserror::Error;
 use super::confinement::Confinement;
 use super::core_dumps;
 use super::image_mounts::{MountError, Trees};
-use super::mounts::{MountView, mount_all, try_to_mount_hosts};
+use super::mounts::{MountView, mount_all, try_to_replace};
 use super::plan::Plan;
 use super::signals;
 use super::user::TaskUser;
@@ -208,7 +208,7 @@ fn enter_file_system<'a>(plan: &'a Plan<'_>, role: Role<'_>) -> Result<bool, Set
             return enter(cache).and_then(|()| mount_volumes()).map(|()| false);
         }
         Role::Command | Role::Debugger if !is_in_image => {
-            plan.hosts_file.iter().for_each(|file| try_to_mount_hosts(file));
+            plan.replaced_files.iter().for_each(|(path, file)| try_to_replace(path, file));
             return enter(None).and_then(|()| mount_volumes()).map(|()| false);
         }
         Role::Command | Role::Debugger => {}

@@ -222,7 +222,8 @@ fn enter(
     argv: &[OsString],
 ) -> Result<u8, HelperError> {
     let mut launch = current(dir)?;
-    let is_strict = launch.spec.isolation.as_ref().is_some_and(|it| it.readable_dirs().is_some());
+    let isolation = launch.spec.isolation.as_ref();
+    let is_strict = isolation.is_some_and(|it| it.readable_paths.is_some() && !it.allows_debugger);
     if is_strict && matches!(role, Role::Debugger) {
         return Err(HelperError::DebuggerRefused);
     }
@@ -281,6 +282,9 @@ fn fork_into(namespaces: &Namespaces) -> nix::Result<Option<u8>> {
 /// The task's owner chose its variables and owns its home. With LD_PRELOAD, PATH or a shell's startup file,
 /// they could run code as the other user.
 fn change_user(launch: &mut SupervisorSpec, user: &str) -> Result<(), HelperError> {
+    if launch.spec.account_name.as_deref() == Some(user) {
+        return Ok(());
+    }
     let uid = |user: Option<TaskUser>| user.map(|user| user.ids().0);
     if uid(TaskUser::resolve(user).map_err(HelperError::Setup)?) != uid(task_user(launch)?) {
         if launch.spec.image.is_some() {

@@ -37,7 +37,7 @@ enum Problem {
     Missing,
     #[error(
         "the node does not have it, or hides it from lent tasks; use the job's working directory or your home, or \
-         have the node's operator add to writable_paths"
+         ask the node's owner to add it to `readable_paths` or `writable_paths` in agent.toml"
     )]
     Hidden,
     #[error("your account on the node may not open it")]

@@ -11,13 +11,13 @@ use nix::sys::stat::Mode;
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Gid, Uid};
 
-use super::{hosts, image_mounts::place_in_image};
+use super::image_mounts::place_in_image;
 use crate::runtime::containers::{ContainerSpec, docker::Volume, outer_sandbox};
 use crate::sys::{mount_api::unshare_mounts, safe_path};
 
 const NONE: Option<&str> = None;
-const ISOLATED: &str = "it is missing, hidden or read-only, as this node isolates lent tasks from other \
-                        machines; its operator can add to writable_paths";
+const ISOLATED: &str = "it is missing, hidden or read-only, as this node isolates lent tasks; ask its owner to \
+                        add it to `readable_paths` or `writable_paths` in agent.toml";
 
 /// All volumes to mount, with those directories of the task's executor that it may only read. Each
 /// comes with the sandbox that a relative `host_path` is in.
@@ -115,8 +115,7 @@ fn place(path: &str, sandbox: &Path, owner: Option<(Uid, Gid)>) -> Result<OwnedF
     safe_path::open_or_make(&sandbox.into(), Path::new(path), owner)
 }
 
-/// Gives a task without namespaces its hosts file, where the agent may mount.
-pub(super) fn try_to_mount_hosts(file: &Path) {
-    let _ = unshare_mounts()
-        .and_then(|()| mount(Some(file), hosts::OF_NODE, NONE, MsFlags::MS_BIND, NONE));
+/// Gives a task without namespaces its own `file` at `path`, where the agent may mount.
+pub(super) fn try_to_replace(path: &str, file: &Path) {
+    let _ = unshare_mounts().and_then(|()| mount(Some(file), path, NONE, MsFlags::MS_BIND, NONE));
 }

@@ -33,7 +33,7 @@ pub(super) struct Plan<'a> {
     /// Of a process with another image than its task's.
     pub(super) own_root: Option<OwnRoot>,
     /// Of a task that has neither namespaces nor an image.
-    pub(super) hosts_file: Option<PathBuf>,
+    pub(super) replaced_files: BTreeMap<&'static str, PathBuf>,
     pub(super) stdout: BorrowedFd<'a>,
     pub(super) stderr: BorrowedFd<'a>,
     pub(super) programs: CStrings,
@@ -96,10 +96,10 @@ impl<'a> Plan<'a> {
             volumes: mounts::volumes(spec, &launch.sandbox),
             image_mounts: image_mounts::of(spec),
             own_root: None,
-            hosts_file: spec
-                .hosts_file()
-                .filter(|_| isolation.is_none() && spec.image.is_none())
-                .cloned(),
+            replaced_files: match isolation {
+                None if spec.image.is_none() => spec.replaced_files.clone(),
+                _ => BTreeMap::new(),
+            },
             programs: CStrings::new(&programs).map_err(nul)?,
             argv: CStrings::new(&argv).map_err(nul)?,
             env: CStrings::new(&environment(spec.env.clone(), home, path)).map_err(nul)?,

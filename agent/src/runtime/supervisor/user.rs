@@ -4,6 +4,7 @@ use std::ffi::CString;
 
 use crate::runtime::containers::ContainerSpec;
 use headroom_agent_core::failure::FailureCause;
+use headroom_allocator_core::access::PERSON_UIDS;
 use nix::unistd::{
     Gid, Group, Uid, User, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };
@@ -31,6 +32,9 @@ impl TaskUser {
         let number = name.parse().ok().map(Uid::from_raw);
         let found = number.map_or_else(|| User::from_name(name), User::from_uid);
         let found = found.map_err(|e| format!("the user {name:?} cannot be looked up: {e}"))?;
+        if let Some(number) = number.filter(|number| PERSON_UIDS.contains(&number.as_raw())) {
+            check_unused(number, found.as_ref())?;
+        }
         let Some(user) = found else {
             return match TaskUser::numbered(name) {
                 _ if number == Some(geteuid()) => Ok(None),
@@ -117,4 +121,20 @@ impl TaskUser {
         setresgid(self.gid, self.gid, self.gid)?;
         setresuid(self.uid, self.uid, self.uid)
     }
+}
+
+/// The number of a person must open no files of the node's own accounts.
+fn check_unused(number: Uid, account: Option<&User>) -> Result<(), String> {
+    let group = Group::from_gid(Gid::from_raw(number.as_raw()));
+    let group =
+        group.map_err(|error| format!("the group {number} cannot be looked up: {error}"))?;
+    let holder = match (account, group) {
+        (Some(account), _) => format!("account {}", account.name),
+        (None, Some(group)) => format!("group {}", group.name),
+        (None, None) => return Ok(()),
+    };
+    Err(format!(
+        "the node's {holder} has the number {number}, which the cluster uses for a person without an account; \
+         ask its owner to change that number, or to give you an account"
+    ))
 }

@@ -184,6 +184,10 @@ impl Watch {
         let outputs = self.open_outputs()?;
         self.open_pmi_port(&outputs);
         self.write_hosts().map_err(|e| self.failed("its hosts file cannot be written", &e))?;
+        if let Some(ids) = self.user.as_ref().map(TaskUser::ids) {
+            let written = super::accounts::write(&self.dir, &mut self.launch, ids);
+            written.map_err(|e| self.failed("its account files cannot be written", &e))?;
+        }
         self.hold_caches()?;
         if self.outcome.is_none() {
             self.isolate().and_then(|()| self.fetch_all())?;

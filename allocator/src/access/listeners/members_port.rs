@@ -112,6 +112,8 @@ impl Socket {
                 return Err(PortError::InUse(open, wanted));
             }
             Some(wanted) => wanted,
+            // They may come through a tunnel.
+            None if listeners.len() > 1 && has_members(open) => return Ok(()),
             None if is_local => {
                 SocketAddr::new(own_ip().map_err(PortError::NoAddress)?, self.address.port())
             }

@@ -127,7 +127,7 @@ fn of_file(name: &str, access: &Access, rules: &Rules) -> Named {
     let grant = access.grants.get(name).cloned();
     let grant =
         grant.unwrap_or_else(|| if acls.is_some() { Grant::default() } else { framework() });
-    Named { name: name.to_owned(), grant, acls }
+    Named { name: name.to_owned(), grant, acls, scope: None }
 }
 
 /// The present rights of a name that somebody proved earlier. `None`: it has none, or was revoked.
@@ -139,7 +139,7 @@ pub(super) fn by_name(name: &str, access: &Access, rules: &Rules) -> Option<Name
         return Some(of_file(name, access, rules));
     }
     let grant = access.grants.get(name)?.clone();
-    Some(Named { name: name.to_owned(), grant, acls: None })
+    Some(Named { name: name.to_owned(), grant, acls: None, scope: None })
 }
 
 /// On an open cluster, Mesos' rules have a say about callers without a principal.
@@ -157,7 +157,9 @@ fn framework() -> Grant {
 fn known(name: &str, grant: Grant, acls: Option<Arc<Acls>>) -> Recognised {
     let principal = match grant.operator {
         true => Principal::Operator,
-        false => Principal::Named(Arc::new(Named { name: name.to_owned(), grant, acls })),
+        false => {
+            Principal::Named(Arc::new(Named { name: name.to_owned(), grant, acls, scope: None }))
+        }
     };
     Recognised {
         principal,

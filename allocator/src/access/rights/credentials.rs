@@ -49,6 +49,11 @@ pub(super) fn presented(headers: &HeaderMap) -> Option<Presented> {
     Some(Presented { name: Some(name.to_owned()), secret: secret.to_owned() })
 }
 
+/// The fingerprint of a request's cookie.
+pub(crate) fn session_of_browser(headers: &HeaderMap) -> Option<String> {
+    from_cookie(headers).map(|cookie| cookie.fingerprint())
+}
+
 fn from_cookie(headers: &HeaderMap) -> Option<Presented> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|value| value.split(';')).filter_map(|pair| {

@@ -4,8 +4,9 @@
 use super::{
     Rights, Settings,
     authentication::{by_name, complete},
+    job_credentials::{narrow, scope_of},
 };
-use headroom_allocator_core::authorize::{Named, Principal, User};
+use headroom_allocator_core::authorize::{JobScope, Named, Principal, User};
 use headroom_server::{callers::Confinement, users};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -13,18 +14,33 @@ use tokio::task::spawn_blocking;
 impl Settings {
     /// Who launched a confined task. Without a name: nobody who has rights now.
     pub(super) async fn launcher(&self, confinement: Confinement) -> Option<Arc<Named>> {
-        let name = match confinement {
+        let found = match confinement {
             Confinement::None => return None,
             Confinement::Unknown => None,
             Confinement::Of(id) => {
-                let name = self.driver.peek(move |machine, _| {
-                    Some(machine.state().frameworks.get(&id)?.info.principal.clone())
+                let found = self.driver.peek_jobs(move |state, jobs| {
+                    let info = &state.frameworks.get(&id)?.info;
+                    let of_parent =
+                        info.parent_job.map(|job| JobScope { job, framework: Some(id) });
+                    let scope = jobs.engine.of_framework(id).map_or(of_parent, scope_of);
+                    Some((info.principal.clone(), scope))
                 });
-                name.await.ok().flatten()
+                found.await.ok().flatten()
             }
         };
         let (access, rules) = (self.driver.access(), self.socket.rules.rules());
-        Some(Arc::new(name.and_then(|name| by_name(&name, &access, &rules)).unwrap_or_default()))
+        let launcher = found
+            .and_then(|(name, scope)| Some(Named { scope, ..by_name(&name, &access, &rules)? }));
+        Some(Arc::new(launcher.unwrap_or_default()))
+    }
+
+    /// The rights of a task that runs under its launcher's number, and so has no account on this machine.
+    pub(super) fn without_account(&self, user: &User) -> Option<Principal> {
+        let launcher = user.launcher.as_deref()?;
+        (self.driver.access().uids.get(&launcher.name) == Some(&user.uid)).then(|| {
+            let grant = narrow(launcher.grant.clone(), launcher.name.clone());
+            Principal::Named(Arc::new(Named { grant, acls: None, ..launcher.clone() }))
+        })
     }
 
     /// The rights of a job's owner: the principal, or else the user of this machine who submitted it. `None`:

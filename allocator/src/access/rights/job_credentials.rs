@@ -1,10 +1,10 @@
 //! The rights of a task that calls from another machine with its job's credential (`jobs/credentials`).
 //!
-//! Root on the task's node can read that credential. So it never makes an operator, and a job that runs as root gets
-//! no rights by it.
+//! Root on the task's node can read that credential. So it opens only the job and its children, it never makes an
+//! operator, and a job that runs as root gets no rights by it.
 
 use super::{
-    Settings,
+    Rights, RightsError, Settings,
     authentication::{Recognised, by_name, complete},
     credentials::presented,
     delegated::local_user,
@@ -13,8 +13,9 @@ use super::{
 use axum::http::HeaderMap;
 use headroom_allocator_core::{
     access::{ALL, Grant},
-    authorize::{Named, Principal, User},
+    authorize::{JobScope, Lineage, Named, Principal, User},
 };
+use headroom_jobs::{job::Job, spec::Kind};
 use headroom_server::connections::Peer;
 use std::{
     collections::BTreeSet,
@@ -36,14 +37,36 @@ impl KeysInUse {
     }
 }
 
+/// `None`: its tasks open all jobs of their owner. Those of a service do, unless a job has submitted that.
+pub(super) fn scope_of(job: &Job) -> Option<JobScope> {
+    let summary = job.summary();
+    let is_service = matches!(summary.kind, Kind::Service | Kind::Compose);
+    let is_open = summary.opens_all_jobs || is_service && summary.parent_job.is_none();
+    (!is_open).then(|| JobScope { job: job.number(), framework: job.lineage().framework })
+}
+
 /// What a job that runs as `user` may do, of what its owner may.
-fn narrow(owner: Grant, user: String) -> Grant {
+pub(super) fn narrow(owner: Grant, user: String) -> Grant {
     Grant {
         operator: false,
         docker: false,
         viewer: owner.viewer || owner.operator,
         users: Vec::from_iter((owner.operator || owner.covers_user(&user)).then_some(user)),
         roles: if owner.operator { vec![ALL.to_owned()] } else { owner.roles },
+    }
+}
+
+impl Rights {
+    /// That of a job, if the caller's rights depend on it.
+    pub(crate) async fn lineage_of(&self, number: u64) -> Result<Lineage, RightsError> {
+        if self.principal.scope().is_none() {
+            return Ok(Lineage::default());
+        }
+        let found = self
+            .settings
+            .driver
+            .peek_jobs(move |_, jobs| jobs.engine.job(number).map(Job::lineage));
+        Ok(found.await?.unwrap_or_default())
     }
 }
 
@@ -62,10 +85,10 @@ impl Settings {
         let fingerprint = peer.caller().key().or(sent.as_deref())?;
         let wanted = fingerprint.to_owned();
         let job = self.driver.peek_jobs(move |_, jobs| {
-            jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone()))
+            jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone(), scope_of(job)))
         });
-        let (number, job) = job.await.ok()??;
-        let user = User { is_task: true, ..local_user(&job.user).await };
+        let (number, job, scope) = job.await.ok()??;
+        let user = User { is_task: true, scope, ..local_user(&job.user).await };
         if job.user.is_empty() || user.uid == 0 {
             return None;
         }
@@ -73,7 +96,7 @@ impl Settings {
         let rules = self.socket.rules.rules();
         let principal = if !job.principal.is_empty() {
             let grant = narrow(by_name(&job.principal, &access, &rules)?.grant, job.user);
-            Principal::Named(Arc::new(Named { name: job.principal, grant, acls: None }))
+            Principal::Named(Arc::new(Named { name: job.principal, grant, acls: None, scope }))
         } else if job.owner == job.user || job.owner == own_user() {
             complete(Principal::User(user), &access, &rules)
         } else {

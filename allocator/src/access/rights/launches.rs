@@ -185,7 +185,7 @@ mod tests {
     fn the_tasks_of_a_token_are_confined_with_their_executor() {
         let users = vec!["alice".to_owned()];
         let (name, grant) = ("spark".to_owned(), Grant { users, ..Grant::default() });
-        let spark = Principal::Named(Arc::new(Named { name, grant, acls: None }));
+        let spark = Principal::Named(Arc::new(Named { name, grant, acls: None, scope: None }));
         let info = v1::TaskInfo { command: Some(command("alice")), ..v1::TaskInfo::default() };
         let executor = Executor { payload: info.encode_to_vec(), ..Executor::default() };
         let inside = RequestedTask { executor: Some(Arc::new(executor)), ..launch(&info) };

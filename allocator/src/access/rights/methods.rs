@@ -62,7 +62,7 @@ const fn some(act: Act) -> Need {
 }
 
 /// All methods of `headroom.v1`.
-const METHODS: [(&str, Need); 86] = [
+const METHODS: [(&str, Need); 89] = [
     ("AgentLink/Connect", Need::Link),
     ("AgentLink/Attach", Need::Link),
     ("Access/Join", Need::Invitation),
@@ -149,6 +149,9 @@ const METHODS: [(&str, Need); 86] = [
     ("Scheduler/Reconcile", Need::Ownership),
     ("Scheduler/AnswerInverseOffers", Need::Ownership),
     ("Scheduler/Teardown", Need::Ownership),
+    ("Secrets/SetSecret", Need::Ownership),
+    ("Secrets/ListSecrets", Need::Nothing),
+    ("Secrets/DeleteSecret", Need::Ownership),
 ];
 
 /// Pages that show only sums, and the APIs of jobs and of Mesos, which check each call. Longer paths are below them.
@@ -180,7 +183,10 @@ pub(crate) const SIGN_IN_PATH: &str = "/sign-in/";
 
 /// What a path needs.
 pub(super) fn need(path: &str) -> Need {
-    if path.starts_with(SIGN_IN_PATH) || path == "/v1/sign-in" || is_at(path, "/v1/workers") {
+    if path.starts_with(SIGN_IN_PATH)
+        || ["/v1/sign-in", "/sign-out"].contains(&path)
+        || is_at(path, "/v1/workers")
+    {
         return Need::Invitation;
     }
     let action = ACTIONS.iter().find(|(own, _)| *own == path).map(|(_, method)| *method);

@@ -139,6 +139,9 @@ async fn recognised(
         if let Some(launcher) = user.launcher.as_ref().filter(|named| !named.name.is_empty()) {
             who = format!("{who} (a task of {})", launcher.name);
         }
+        if let Some(person) = settings.without_account(user) {
+            principal = person;
+        }
     }
     if !is_lasting && need != Need::Invitation {
         settings.socket.strangers.note(peer, headers, need == Need::Link, now_s());

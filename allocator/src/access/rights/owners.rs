@@ -6,12 +6,13 @@
 use super::uid_of;
 use crate::{convert::task_metadata, state::history::History};
 use headroom_allocator_core::{
-    authorize::{Named, Principal},
+    authorize::{Lineage, Named, Principal},
     command::FrameworkInfo,
     ids::{FrameworkId, TaskHandle},
     machine::State,
     tasks::EndedTask,
 };
+use headroom_jobs::job::{Job, Summary};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whose something is, as its description says.
@@ -21,17 +22,32 @@ pub(crate) struct Owned {
     pub(crate) user: String,
     /// The person or framework that made it. Empty: a user of this machine.
     pub(crate) principal: String,
+    pub(crate) lineage: Lineage,
 }
 
 impl Owned {
-    pub(crate) fn of(info: &FrameworkInfo) -> Self {
-        Self { user: info.user.clone(), principal: info.principal.clone() }
+    pub(crate) fn of(id: FrameworkId, info: &FrameworkInfo) -> Self {
+        let lineage = lineage(id, info.parent_job);
+        Self { user: info.user.clone(), principal: info.principal.clone(), lineage }
     }
 
     /// The owner of a task whose framework may be gone.
     pub(crate) fn of_ended(ended: &EndedTask) -> Self {
-        Self { user: ended.framework_user.clone(), principal: ended.framework_principal.clone() }
+        Self {
+            user: ended.framework_user.clone(),
+            principal: ended.framework_principal.clone(),
+            lineage: lineage(ended.task.framework, ended.parent_job),
+        }
     }
+
+    pub(crate) fn of_job(job: &Job) -> Self {
+        let Summary { user, principal, .. } = job.summary();
+        Self { user: user.clone(), principal: principal.clone(), lineage: job.lineage() }
+    }
+}
+
+const fn lineage(framework: FrameworkId, parent_job: Option<u64>) -> Lineage {
+    Lineage { job: None, framework: Some(framework), parent_job }
 }
 
 /// The owner of an active or ended task. `None`: its framework is forgotten.
@@ -57,7 +73,7 @@ pub(crate) fn of_task(
 
 /// The owner of an active framework.
 pub(crate) fn of_framework(state: &State, id: FrameworkId) -> Option<Owned> {
-    state.frameworks.get(&id).map(|framework| Owned::of(&framework.info))
+    state.frameworks.get(&id).map(|framework| Owned::of(id, &framework.info))
 }
 
 /// The owner of a framework that is active, or known by its ended tasks.
@@ -79,13 +95,23 @@ pub(super) fn of_frameworks(
 
 /// The frameworks of a caller.
 pub(super) fn frameworks_of(state: &State, principal: &Principal) -> BTreeSet<FrameworkId> {
-    let mut is_own = owns(principal);
-    let own = of_frameworks(state).filter(|(_, (user, made_by))| is_own(user, made_by));
-    own.map(|(id, _)| id).collect()
+    let mut is_own = is_of_owner(principal);
+    let active = state.frameworks.values().map(|it| lineage(it.id, it.info.parent_job));
+    let ended = state.tasks.ended.iter().map(|it| lineage(it.task.framework, it.parent_job));
+    let all = of_frameworks(state).zip(active.chain(ended));
+    let own = all.filter(|((_, (user, made_by)), lineage)| {
+        principal.reaches(*lineage) && is_own(user, made_by)
+    });
+    own.map(|((id, _), _)| id).collect()
 }
 
-/// Whether the caller owns what this user has, or who has proved this name has made.
+/// Whether the caller owns what this user has, or who has proved this name has made. A job owns none of that.
 pub(crate) fn owns(principal: &Principal) -> impl FnMut(&str, &str) -> bool {
+    let mut is_own = is_of_owner(principal);
+    move |user, made_by| principal.scope().is_none() && is_own(user, made_by)
+}
+
+fn is_of_owner(principal: &Principal) -> impl FnMut(&str, &str) -> bool {
     // Many frameworks have the same user, and looking one up may be slow.
     let mut known = BTreeMap::new();
     move |user, made_by| match principal {

@@ -23,7 +23,7 @@ impl Rights {
         mut command: Command,
     ) -> Result<Command, RightsError> {
         if let Command::UpdateFramework { info, .. } = &mut command {
-            self.proved_name().clone_into(&mut info.principal);
+            self.sign(info);
         }
         if self.are_all() {
             return Ok(command);

@@ -6,7 +6,7 @@ use crate::{
     convert::{page_size, wrong},
     driver::Driver,
 };
-use headroom_allocator_core::authorize::Action;
+use headroom_allocator_core::authorize::{Action, Lineage};
 use headroom_jobs::{engine::Viewer, job::Summary};
 use headroom_proto::{events::check_filters, v1};
 use std::time::Duration;
@@ -27,10 +27,11 @@ fn visible(viewer: &Viewer, event: &v1::EventRecord) -> Option<v1::EventRecord> 
     let (owner, user, principal) =
         (event.owner.clone(), event.user.clone(), event.principal.clone());
     let job = Summary { owner, user, principal, ..Default::default() };
+    let lineage = Lineage { job: Some(event.job), ..Lineage::default() };
     let (sees, sees_detail) = match event
         .matches(&["job", "task", "result", "checkpoint", "node.set_aside"].map(String::from))
     {
-        true => (viewer.sees(&job), viewer.sees_all_of(&job)),
+        true => (viewer.sees(&job), viewer.sees_details(&job, lineage)),
         false => (true, viewer.principal.may(Action::See).is_ok()),
     };
     let detail = if sees_detail { event.detail.clone() } else { String::new() };

@@ -1,7 +1,7 @@
 //! Which nodes may talk to a registry for a task, and which of them get its login. It does no I/O.
 
 use headroom_allocator_core::{
-    agent_status::Standing, agents::Agent, allowed_users::refusing_setting, command::FrameworkInfo,
+    agent_status::Standing, agents::Agent, allowed_users::exclusion, command::FrameworkInfo,
     constraint::Constraints, ids::AgentId, machine::State,
 };
 use headroom_proto::v1;
@@ -82,8 +82,7 @@ impl Audience {
     ) -> Vec<Candidate> {
         let mut agents: Vec<_> = able.keys().filter_map(|id| state.agents.get(*id)).collect();
         agents.retain(|agent| {
-            self.caller == Some(agent.id)
-                || refusing_setting(&agent.node.attributes, &self.user).is_none()
+            self.caller == Some(agent.id) || exclusion(&agent.node.attributes, &self.user).is_none()
         });
         let first = turn % agents.len().max(1);
         agents.rotate_left(first);

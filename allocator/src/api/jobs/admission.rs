@@ -12,11 +12,11 @@ use crate::{
         wrong,
     },
     driver::Driver,
-    jobs::{Jobs, Request, records, spec},
+    jobs::{Jobs, Request, records, secrets, spec},
 };
 use headroom_allocator_core::{
     accept::{AcceptActions, Placed},
-    authorize::Thing,
+    authorize::{Denied, Lineage, Thing},
     command::FrameworkInfo,
     ids::FrameworkId,
     machine::State,
@@ -86,6 +86,8 @@ pub(crate) async fn admit(
         job.inputs()
             .try_for_each(|uri| rights.check_file(uri))
             .map_err(|denied| Status::permission_denied(denied.to_string()))?;
+        check_within_parent(driver, rights, job).await?;
+        secrets::remove_plain_copies(job);
         check_sources(driver, &viewer, job).await?;
         resolve_dependencies(driver, (rights, &viewer), job).await?;
         confine_all(rights, &info.user, job).await?;
@@ -97,6 +99,32 @@ pub(crate) async fn admit(
     Ok(Admitted { framework, info, session, submission })
 }
 
+/// A job cannot give its children more than it has.
+async fn check_within_parent(
+    driver: &Driver,
+    rights: &Rights,
+    job: &v1::Job,
+) -> Result<(), Status> {
+    let Some(scope) = rights.principal.scope() else { return Ok(()) };
+    let refuse =
+        |thing| Status::permission_denied(Denied::OutOfScope { job: scope.job, thing }.to_string());
+    if job.opens_all_jobs {
+        return Err(refuse("all of them".to_owned()));
+    }
+    let own = driver.peek_jobs(move |_, jobs| {
+        jobs.engine.job(scope.job).map(|parent| parent.summary().secrets.clone())
+    });
+    let own = own.await?.unwrap_or_default();
+    match job.secrets.iter().find(|name| !own.contains(name)) {
+        Some(name) => Err(Status::permission_denied(format!(
+            "job {} can pass on only its own secrets; submit it with --secret {}",
+            scope.job,
+            name.escape_debug()
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// A retry keeps the job's owner. Without the owner's rights, its tasks would stop and not start again.
 pub(super) async fn check_retry(
     driver: &Driver,
@@ -105,13 +133,12 @@ pub(super) async fn check_retry(
 ) -> Result<(), Status> {
     let found = driver.peek_jobs(move |_, jobs| {
         let job = jobs.engine.restartable(number).ok()?;
-        Some((job.summary().principal.clone(), spec::specification(job)))
+        Some((Owned::of_job(job), spec::specification(job)))
     });
     // The retry itself says why there is none.
-    let Some((principal, specification)) = found.await? else { return Ok(()) };
-    let owner = Owned { user: specification.user.clone(), principal: principal.clone() };
+    let Some((owner, specification)) = found.await? else { return Ok(()) };
     rights.own(Thing::Framework(&format!("of job {number}")), &owner).await?;
-    check_owner(&rights.settings, principal, specification)
+    check_owner(&rights.settings, owner.principal, specification)
         .await
         .map(drop)
         .map_err(Status::permission_denied)
@@ -187,6 +214,10 @@ pub(crate) async fn serve(
                     debug!(job = number, ?verdict, "checked the rights of a job's owner");
                     driver
                         .change_jobs(move |jobs, core| {
+                            let secrets = jobs.engine.job(number).map_or(Ok(()), |job| {
+                                jobs.check_secrets(job.summary(), core.machine.state())
+                            });
+                            let verdict = secrets.map_err(|error| error.to_string()).and(verdict);
                             jobs.authorized(core.now, number, token, verdict);
                             Ok(())
                         })
@@ -230,7 +261,7 @@ async fn check_sources(driver: &Driver, viewer: &Viewer, job: &v1::Job) -> Resul
     for &number in &job.inputs_from {
         let viewer = viewer.clone();
         let is_own = driver.peek_jobs(move |_, jobs| {
-            jobs.engine.job(number).is_some_and(|source| viewer.sees_all_of(source.summary()))
+            jobs.engine.job(number).is_some_and(|source| viewer.sees_all_of(source))
         });
         if !is_own.await? {
             return Err(wrong(
@@ -254,6 +285,9 @@ async fn resolve_dependencies(
         let (owner, found) = driver
             .peek_jobs(move |state, jobs| find_earlier(state, jobs, &viewer, named))
             .await??;
+        // A job sees the states of all its owner's jobs, so it may wait for any of them.
+        let job = rights.principal.scope().map(|scope| scope.job);
+        let owner = Owned { lineage: Lineage { job, ..owner.lineage }, ..owner };
         rights.own(Thing::Framework(&found.framework_id), &owner).await?;
         *one = found;
     }
@@ -289,15 +323,14 @@ fn find_earlier(
         return Err(wrong(FIELD, format_args!("job {} has no task {index}", job.number())));
     }
     let restarts_for_ever = job.restarts_for_ever();
-    let v1::JobRecord { number, framework_id, name, user, principal, .. } =
-        records::job_out(job, viewer);
+    let v1::JobRecord { number, framework_id, name, .. } = records::job_out(job, viewer);
     if restarts_for_ever && !any_result {
         return Err(wrong(
             FIELD,
             format_args!("{name} restarts indefinitely, so it never succeeds"),
         ));
     }
-    Ok((Owned { user, principal }, v1::EarlierJob { framework_id, name, number, ..named }))
+    Ok((Owned::of_job(job), v1::EarlierJob { framework_id, name, number, ..named }))
 }
 
 /// `user`: that of the job's framework.

@@ -75,7 +75,7 @@ impl JobService {
         let names_caller = owner == viewer.name && principal.is_none();
         if owner.is_empty() || names_caller && rights.check_operator().is_err() {
             // A task may have its user's name and fewer rights.
-            let mut own = Owned { user: String::new(), principal: viewer.proved.clone() };
+            let mut own = Owned { principal: viewer.proved.clone(), ..Owned::default() };
             rights.complete(&mut own.user);
             rights.own(Thing::Framework("of your jobs"), &own).await?;
             owner.clone_from(&viewer.name);

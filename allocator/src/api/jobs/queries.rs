@@ -31,7 +31,7 @@ impl JobService {
             let selected = resolve(&jobs.engine, &viewer, &selector).map_err(unresolved)?;
             let found = describe(state, &jobs.engine, &viewer, &selected).ok_or_else(gone)?;
             let job = jobs.engine.job(selected.number);
-            let job = job.filter(|job| with_specification && viewer.sees_all_of(job.summary()));
+            let job = job.filter(|job| with_specification && viewer.sees_all_of(job));
             let specification =
                 job.filter(|job| job.has_spec()).map(records::specification_with_progress);
             let manifest =

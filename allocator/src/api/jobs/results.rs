@@ -109,11 +109,7 @@ impl JobService {
             {
                 listed.count += 1;
                 if listed.attempts.len() < MAX_LISTED_RESULTS {
-                    listed.attempts.push(origin_out(
-                        job,
-                        result,
-                        viewer.sees_all_of(job.summary()),
-                    ));
+                    listed.attempts.push(origin_out(job, result, viewer.sees_all_of(job)));
                 }
             }
             for (job, attempt, problem) in
@@ -121,7 +117,7 @@ impl JobService {
             {
                 listed.checkpoint_count += 1;
                 if listed.checkpoints.len() < MAX_LISTED_RESULTS {
-                    let sees_all = viewer.sees_all_of(job.summary());
+                    let sees_all = viewer.sees_all_of(job);
                     let store_problem = if sees_all { problem.to_owned() } else { String::new() };
                     listed.checkpoints.push(v1::TaskAttempt {
                         store_problem,

@@ -181,6 +181,12 @@ impl JobService {
         }
         let rows = rows_in(lines, &columns, rows)?;
         let submission = self.admit(rights, specification).await?;
+        if !submission.summary.secrets.is_empty() {
+            let summary = submission.summary.clone();
+            let checked =
+                self.driver.peek_jobs(move |state, jobs| jobs.check_secrets(&summary, state));
+            checked.await?.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        }
         let has_image = submission.spec.tasks.iter().any(|one| one.image_hash.is_some());
         let tasks = submission
             .spec

@@ -30,6 +30,9 @@ impl AccessService {
             listen.parse().map_err(|_| Status::invalid_argument(wrong))
         });
         let listen = listen.transpose()?;
+        if matches!(guest, Guest::Person(_)) && !request.inherit {
+            self.check_no_inheritance(&request.name).await?;
+        }
         self.close_before_opening().await?;
         let allocators = self.open_for_guests(listen)?;
         if let Guest::Person(name) = &guest {

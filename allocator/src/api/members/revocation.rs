@@ -4,7 +4,9 @@ use super::AccessService;
 use crate::access::now_s;
 use crate::convert::access::{credential_id, guest_name, members_out};
 use crate::convert::count;
-use headroom_allocator_core::access::{Access, AccessChange, Credential, Guest, Holder};
+use headroom_allocator_core::access::{
+    Access, AccessChange, Credential, Grant, Guest, Holder, Revoked,
+};
 use headroom_proto::v1;
 use headroom_server::log::AUDIT;
 use std::time::{Duration, UNIX_EPOCH};
@@ -35,7 +37,13 @@ impl AccessService {
         let Selection { revoked, is_principal, kept } = select(&access, name, now_s())?;
         let credentials = count(revoked.len());
         let fingerprints = revoked.iter().map(|(fingerprint, _)| (*fingerprint).clone());
+        let keys = fingerprints.clone().map(Revoked::Credential);
+        let rights = is_principal.then(|| Revoked::Rights(name.to_owned()));
+        self.change(AccessChange::NoteRevocations(keys.chain(rights).collect(), now_s())).await?;
         self.change(AccessChange::Expel(fingerprints.collect())).await?;
+        for (id, _) in access.secrets_of(name).filter(|_| is_principal) {
+            self.change(AccessChange::Secret(id.clone(), None)).await?;
+        }
         if is_principal && access.grants.contains_key(name) {
             self.change(AccessChange::Grant(name.to_owned(), None)).await?;
         }
@@ -46,6 +54,44 @@ impl AccessService {
             principal: if is_principal { name.to_owned() } else { String::new() },
             kept: members_out(kept.into_iter()),
         })
+    }
+
+    /// Sets the rights of a name. If it loses any, a restored backup does not bring those back.
+    pub(super) async fn set_rights(&self, name: &str, grant: Option<Grant>) -> Result<(), Status> {
+        let before = self.driver.access().grants.get(name).cloned().unwrap_or_default();
+        if !grant.clone().unwrap_or_default().includes(&before) {
+            let revoked = vec![Revoked::Rights(name.to_owned())];
+            self.change(AccessChange::NoteRevocations(revoked, now_s())).await?;
+        }
+        self.change(AccessChange::Grant(name.to_owned(), grant)).await
+    }
+
+    /// Jobs belong to a name, so whoever gets that of a revoked principal would get their jobs.
+    pub(super) async fn check_no_inheritance(&self, name: &str) -> Result<(), Status> {
+        let access = self.driver.access();
+        let has_holder = self.socket.rules.file_of(name).is_some()
+            || access.credentials.values().any(|it| principal_of(it) == Some(name));
+        let has_all_rights = access.grants.contains_key(name)
+            && !access.revocations.contains_key(&Revoked::Rights(name.to_owned()));
+        if has_holder || has_all_rights || name.is_empty() {
+            return Ok(());
+        }
+        let principal = name.to_owned();
+        let count = self.driver.peek_jobs(move |state, jobs| {
+            let of_jobs = jobs.engine.all_below(u64::MAX).map(|job| &job.summary().principal);
+            let others = state.frameworks.values().filter(|it| !it.info.is_job);
+            of_jobs
+                .chain(others.map(|it| &it.info.principal))
+                .filter(|it| **it == principal)
+                .count()
+        });
+        match count.await? {
+            0 => Ok(()),
+            count => Err(Status::failed_precondition(format!(
+                "{name} was revoked, and the next holder of that name would get their {count} job(s), with variables, \
+                 logs and results; choose another name, or add --inherit if it is the same person"
+            ))),
+        }
     }
 }
 

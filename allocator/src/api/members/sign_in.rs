@@ -3,16 +3,20 @@
 //! invitation up.
 
 use crate::access::now_s;
-use crate::{access::rights::COOKIE, convert::refusal::refuse, driver::Driver};
+use crate::{
+    access::rights::{COOKIE, session_of_browser},
+    convert::refusal::refuse,
+    driver::Driver,
+};
 use axum::{
     Json, Router,
     extract::{Extension, Path, State},
-    http::{StatusCode, header},
-    response::{Html, IntoResponse as _, Response},
+    http::{HeaderMap, StatusCode, header},
+    response::{Html, IntoResponse as _, Redirect, Response},
     routing::{get, post},
 };
 use headroom_allocator_core::{
-    access::{AccessChange, Guest, Holder, Joining},
+    access::{AccessChange, Guest, Holder, Joining, Revoked},
     command::Command,
 };
 use headroom_server::{connections::Peer, log::AUDIT};
@@ -25,6 +29,7 @@ use tracing::info;
 const SESSION_S: u64 = 30 * 86_400;
 
 const PAGE: &str = include_str!("sign_in.html");
+const BUTTON: &str = r#"<form method="post"><button autofocus>Sign in to Headroom</button></form>"#;
 const GONE: &str =
     "this invitation was used, or has expired; `headroom invite --person NAME` makes a new one";
 
@@ -35,6 +40,7 @@ pub(crate) fn routes(driver: Driver, authority: &Authority) -> Router {
     Router::new()
         .route("/sign-in/{secret}", page)
         .route("/v1/authority", get(async move || Json(json!({ "pem": pem }))))
+        .route("/sign-out", post(sign_out))
         .route("/v1/sign-in", post(sign_in_client))
         .with_state(driver)
 }
@@ -53,13 +59,53 @@ fn invited_person(driver: &Driver, fingerprint: &str) -> Option<String> {
     }
 }
 
-async fn show_button(State(driver): State<Driver>, Path(invitation): Path<String>) -> Html<String> {
-    let person = invited_person(&driver, &Fingerprint::of(invitation.as_bytes()).to_string());
-    let text = person.map_or_else(
-        || format!("You cannot sign in: {GONE}."),
-        |name| format!("This browser will be signed in as {name} for {} days.", SESSION_S / 86_400),
-    );
-    Html(PAGE.replace("TEXT", &text.replace('&', "&amp;").replace('<', "&lt;")))
+fn page(text: &str, form: &str) -> Html<String> {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;");
+    Html(PAGE.replace("FORM", form).replace("TEXT", &text))
+}
+
+/// The fingerprint of the request's cookie, if that is a person's session.
+fn session(driver: &Driver, headers: &HeaderMap) -> Option<String> {
+    let fingerprint = session_of_browser(headers)?;
+    let is_person =
+        matches!(driver.access().find(&fingerprint, now_s())?.holder, Holder::Person { .. });
+    is_person.then_some(fingerprint)
+}
+
+async fn show_button(
+    State(driver): State<Driver>,
+    Path(invitation): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    match invited_person(&driver, &Fingerprint::of(invitation.as_bytes()).to_string()) {
+        Some(name) => {
+            let days = SESSION_S / 86_400;
+            page(&format!("This browser will be signed in as {name} for {days} days."), BUTTON)
+                .into_response()
+        }
+        None if session(&driver, &headers).is_some() => Redirect::to("/").into_response(),
+        None => page(&format!("You cannot sign in: {GONE}."), "").into_response(),
+    }
+}
+
+/// Ends the session in the registry too, so that no copy of the cookie works.
+async fn sign_out(State(driver): State<Driver>, headers: HeaderMap) -> Response {
+    if let Some(fingerprint) = session(&driver, &headers) {
+        let noted =
+            AccessChange::NoteRevocations(vec![Revoked::Credential(fingerprint.clone())], now_s());
+        for change in [noted, AccessChange::Expel(vec![fingerprint])] {
+            if let Err(error) = driver.call(Command::Access(change)).await {
+                return *refuse(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    format!("cannot sign out: {error}"),
+                );
+            }
+        }
+        info!(target: AUDIT, "somebody has signed a browser out");
+    }
+    let cookie = format!("{COOKIE}=; Path=/; Max-Age=0; HttpOnly; SameSite=Lax; Secure");
+    let text = "This browser is signed out. A new invitation signs it in again.";
+    ([(header::SET_COOKIE, cookie)], page(text, "")).into_response()
 }
 
 /// Returns the person's name.

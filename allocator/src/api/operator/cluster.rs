@@ -121,7 +121,7 @@ pub(super) fn add_jobs(
         }
     }
     cluster.warnings.extend(jobs::events::clock_jump(engine));
-    let seen = engine.unfinished_below(u64::MAX).filter(|job| viewer.sees_all_of(job.summary()));
+    let seen = engine.unfinished_below(u64::MAX).filter(|job| viewer.sees_all_of(job));
     let failing = seen.filter_map(|job| {
         let (task_id, problem) = job.checkpoint_problems().next()?;
         Some(format!(

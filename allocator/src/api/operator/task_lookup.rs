@@ -35,7 +35,7 @@ impl Found {
 }
 
 fn owner(job: &Job) -> Option<Owned> {
-    Some(Owned { user: job.summary().user.clone(), principal: job.summary().principal.clone() })
+    Some(Owned::of_job(job))
 }
 
 /// A finished attempt on a job's record, with the ID of its container. Without `handle`: the task's last.

@@ -118,8 +118,7 @@ fn of_job(
     if job.is_finished() && is_other() {
         return None;
     }
-    let hints =
-        if viewer.sees_all_of(job.summary()) { engine.file_hints(&selected) } else { Vec::new() };
+    let hints = if viewer.sees_all_of(job) { engine.file_hints(&selected) } else { Vec::new() };
     let explanation = engine.why(now, state, &selected).or_else(|| {
         // A job can have the name of its task, which runs on when the client that launched it has disconnected.
         let launched = job.task(subject).filter(|task| task.launch.is_some()).map(|task| task.id);

@@ -40,7 +40,8 @@ impl FromRequestParts<Pools> for OwnPool {
 /// A call runs any code as the job's user.
 pub(super) fn check_owner(rights: &Rights, pool: &Pool) -> Result<(), Status> {
     let summary = &pool.job.summary;
-    if rights.are_all() || rights.viewer("").has_submitted(summary) {
+    let is_own = rights.viewer("").has_submitted(summary);
+    if rights.are_all() || is_own && rights.principal.reaches(pool.job.lineage) {
         return Ok(());
     }
     Err(Status::permission_denied(format!("the calls of {} are {}'s", summary.name, summary.owner)))

@@ -83,6 +83,7 @@ impl Ticket<'_> {
             ticket: self.secret.clone(),
             uploads: order.uploads.iter().map(upload_out).collect(),
             is_lent: order.uploads.iter().any(|upload| upload.is_lent),
+            keeps_copy: self.store.has_separate_stores(),
         };
         let mut answers = directory.upload(order.agent, files).await?.answers;
         let have_output: Vec<_> = answers.iter().map(|answer| !answer.tails.is_empty()).collect();

@@ -20,6 +20,10 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(3_600);
 const LISTING_INTERVAL_WITH_LOSSES: Duration = Duration::from_secs(300);
 /// The pause after a whole listing is at least this many times as long as that took.
 const LISTING_PAUSE_FACTOR: u32 = 10;
+/// How often the owner of a bucket renews its lease.
+const LEASE_INTERVAL: Duration = Duration::from_secs(60);
+/// The same after new files. It is shorter than the time for which a clone spares a file that it does not know.
+const LEASE_INTERVAL_AFTER_WRITES: Duration = Duration::from_secs(10);
 /// Maximum number of files that move to the bucket at once.
 const MAX_MOVES: usize = 16;
 
@@ -43,6 +47,8 @@ impl FileStore {
     }
 
     async fn keep_open(&self, mut opener: Opener) {
+        let mut renewed_at = Instant::now();
+        let mut renewed_sequence = self.index().sequence();
         loop {
             let began = Instant::now();
             if opener.open(self).await.is_err() {
@@ -53,6 +59,18 @@ impl FileStore {
             let min_pause = began.elapsed() * LISTING_PAUSE_FACTOR;
             sleep(TICK).await;
             while began.elapsed() < self.listing_interval(min_pause) {
+                let sequence = self.index().sequence();
+                let interval = if sequence == renewed_sequence {
+                    LEASE_INTERVAL
+                } else {
+                    LEASE_INTERVAL_AFTER_WRITES
+                };
+                if renewed_at.elapsed() >= interval {
+                    renewed_at = Instant::now();
+                    if opener.renew_lease(self).await.is_ok() {
+                        renewed_sequence = sequence;
+                    }
+                }
                 sleep(TICK).await;
             }
         }

@@ -113,17 +113,47 @@ impl Opener {
     /// Returns the new text of [`OWNER_OBJECT`].
     async fn take_bucket(&mut self, store: &FileStore) -> Result<String, Status> {
         let name = self.claim.name.clone().unwrap_or_else(|| Uuid::new_v4().to_string());
-        if self.claim.name.is_none() {
-            self.record(store, StoreClaim { name: Some(name.clone()), ..self.claim.clone() })
-                .await?;
-        }
-        let owner = format!("{} {}", identity(&self.claim, &self.fingerprint), Uuid::new_v4());
+        let owner = self.record_lease(store, name.clone(), None).await?;
         let written = store.with_bucket(move |bucket| {
             bucket.write(OWNER_OBJECT, owner.as_bytes())?;
             bucket.write(CLUSTER_OBJECT, name.as_bytes())?;
             Ok(owner)
         });
         written.await
+    }
+
+    /// Returns the next text of [`OWNER_OBJECT`]. `present`: the one that it has, if that is this registry's.
+    async fn record_lease(
+        &mut self,
+        store: &FileStore,
+        name: String,
+        present: Option<&str>,
+    ) -> Result<String, Status> {
+        let mut claim = StoreClaim { name: Some(name), ..self.claim.clone() };
+        // However many writes fail, the word that the bucket has must stay known.
+        if let Some((_, word)) = present.and_then(|owner| owner.rsplit_once(' ')) {
+            claim.leases.retain(|known| known != word);
+            claim = claim.with_lease(word.to_owned());
+        }
+        let word = Uuid::new_v4().to_string();
+        self.record(store, claim.with_lease(word.clone())).await?;
+        Ok(format!("{} {word}", identity(&self.claim, &self.fingerprint)))
+    }
+
+    /// Makes each clone of this registry from before now a guest in the bucket.
+    pub(super) async fn renew_lease(&mut self, store: &FileStore) -> Result<(), Status> {
+        let Access::Owner(present) = store.access.borrow().clone() else { return Ok(()) };
+        let Some(name) = self.claim.name.clone() else { return Ok(()) };
+        let owner = self.record_lease(store, name, Some(&present)).await?;
+        let _renewing = store.renewing.lock().await;
+        if !store.has_lease().await? {
+            return Ok(());
+        }
+        let text = owner.clone();
+        // If only the answer is lost, the next check opens the store anew, and finds a word that it knows.
+        store.with_bucket(move |bucket| bucket.write(OWNER_OBJECT, text.as_bytes())).await?;
+        store.access.send_replace(Access::Owner(owner));
+        Ok(())
     }
 
     async fn record(&mut self, store: &FileStore, claim: StoreClaim) -> Result<(), Status> {
@@ -214,6 +244,11 @@ impl FileStore {
 
     /// Asks the bucket whether this cluster still owns it. If another one has taken it, the store is opened anew.
     pub(super) async fn owns_bucket(&self) -> Result<bool, Status> {
+        let _no_renewal = self.renewing.lock().await;
+        self.has_lease().await
+    }
+
+    async fn has_lease(&self) -> Result<bool, Status> {
         let access = self.access.borrow().clone();
         let Access::Owner(expected) = access else { return Ok(false) };
         let is_owner =

@@ -4,6 +4,7 @@
 //! copy that may also write and delete. The others keep new files in their own directories, out of the owner's reach.
 //!
 //! To take a bucket, an allocator records its name, writes `owner`, writes `cluster`, and records the location.
+//! The owner then renews its lease again and again: it records a new random word, and writes that into `owner`.
 //!
 //! | who crashes, or what happens | what follows |
 //! |---|---|
@@ -16,7 +17,9 @@
 //! | two copies take a bucket at once | the last write of `owner` counts; both read it before they delete |
 //! | the former owner still runs | it finishes one batch of deletions, and notices within seconds |
 //! | the owner cannot read `owner` | it deletes nothing |
-//! | a whole machine or ensemble is cloned | not detected: both are the owner |
+//! | the allocator, between recording a new word and writing it | `owner` has the word before, which it knows too |
+//! | a whole machine or ensemble is cloned | the clone does not know the words that the original has written since |
+//! | a clone starts before the original has written the next word | the first one to write one is the owner |
 
 use crate::state::store_claim::{Location, StoreClaim};
 use headroom_server::store::Hasher;
@@ -24,7 +27,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 pub(super) const CLUSTER_OBJECT: &str = "cluster";
-/// It has an identity, and a random word that is new for each takeover.
+/// It has an identity, and a random word that is new for each takeover and renewal.
 pub(super) const OWNER_OBJECT: &str = "owner";
 const CODE_DIGITS: usize = 10;
 
@@ -134,8 +137,11 @@ impl Survey {
             return Verdict::Free;
         }
         let is_upgraded = claim.location == Location::UnknownBucket && claim.copy_id.is_none();
+        let is_own_lease = |owner: &str| {
+            claim.leases.is_empty() || claim.leases.iter().any(|it| owner.ends_with(it))
+        };
         match &self.owner {
-            Some(owner) if owner.starts_with(identity) => Verdict::Own,
+            Some(owner) if owner.starts_with(identity) && is_own_lease(owner) => Verdict::Own,
             None if is_upgraded => Verdict::Free,
             _ => Verdict::Blocked(Obstacle::OtherOwner),
         }
@@ -172,6 +178,19 @@ mod tests {
             survey.verdict(&StoreClaim::of(&[]), "me"),
             Verdict::Blocked(Obstacle::OtherRegistry)
         );
+    }
+
+    #[test]
+    fn a_clone_does_not_own_a_bucket_whose_lease_was_renewed() {
+        let (claim, survey) = before_upgrade();
+        let clone = claim.with_lease("first".into());
+        let original = clone.clone().with_lease("second".into());
+        let verdict = |claim, word| {
+            Survey { owner: Some(format!("me {word}")), ..survey.clone() }.verdict(claim, "me")
+        };
+        assert_eq!(verdict(&original, "first"), Verdict::Own, "it has died before the write");
+        assert_eq!(verdict(&original, "second"), Verdict::Own);
+        assert_eq!(verdict(&clone, "second"), Verdict::Blocked(Obstacle::OtherOwner));
     }
 
     #[test]

@@ -8,7 +8,6 @@ use super::{
     write::{Owner, superseded},
 };
 use crate::{access::rights::Rights, jobs::results_of};
-use headroom_allocator_core::command::FrameworkInfo;
 use headroom_proto::v1::{self, inputs_server::Inputs};
 use headroom_server::store::{ObjectId, STALL_TIMEOUT};
 use std::time::Duration;
@@ -26,12 +25,7 @@ type Answers = ReceiverStream<Result<v1::PutFileResponse, Status>>;
 type Requests = Request<Streaming<v1::PutFileRequest>>;
 
 async fn user(rights: &Rights, login: &str) -> Result<Owner, Status> {
-    if !rights.are_all() {
-        // Whoever may run no task has no use for the store.
-        let mut info = FrameworkInfo { roles: rights.some_role(), ..FrameworkInfo::default() };
-        rights.complete(&mut info.user);
-        rights.check_framework(&info).await?;
-    }
+    rights.check_runs_tasks().await?;
     Ok(owner_of_inputs(rights.viewer(login).name))
 }
 
@@ -143,6 +137,7 @@ impl Inputs for FileStore {
     }
 
     async fn return_file(&self, request: Requests) -> Result<Response<Answers>, Status> {
+        Rights::of(&request)?.check_standby()?;
         let call = header(request).await?;
         let key = call.0.owner_key.clone();
         let mut owner = Owner { key, name: None, purpose: Purpose::Input, ticket: None };
@@ -185,6 +180,7 @@ impl Inputs for FileStore {
         &self,
         request: Request<v1::ListInputsRequest>,
     ) -> Result<Response<v1::ListInputsResponse>, Status> {
+        Rights::of(&request)?.check_standby()?;
         let v1::ListInputsRequest { standby, after } = request.into_inner();
         let own = self.listed().await?;
         let standbys = self.standbys();

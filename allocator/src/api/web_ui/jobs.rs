@@ -93,7 +93,7 @@ struct Instance {
 }
 
 fn last_failure(job: &Job, viewer: &Viewer) -> Option<v1::TaskAttempt> {
-    Some(attempt_out(job, job.last_failure()?, viewer.sees_all_of(job.summary())))
+    Some(attempt_out(job, job.last_failure()?, viewer.sees_all_of(job)))
 }
 
 fn instance(history: &History, job: &Job, position: usize) -> Instance {
@@ -154,6 +154,8 @@ pub(super) async fn one(
         move |state: &_, history: &_, jobs: &_| details((state, history, jobs), &viewer, number);
     let (v1::JobRecord { name, user, principal, .. }, details) =
         page.driver.query_all(read).await??;
-    let may_change = rights.own(Thing::Task(&name), &Owned { user, principal }).await.is_ok();
+    let lineage = rights.lineage_of(number).await.unwrap_or_default();
+    let may_change =
+        rights.own(Thing::Task(&name), &Owned { user, principal, lineage }).await.is_ok();
     Ok(Json(Details { may_change, ..details }))
 }

@@ -83,6 +83,7 @@ struct Reader<'a> {
     /// May use the switch.
     may_switch: bool,
     may_drain: bool,
+    may_sign_out: bool,
     warning: Option<&'static str>,
 }
 
@@ -152,6 +153,7 @@ fn sees_names(rights: &Rights) -> bool {
 pub(super) async fn stream(
     State(page): State<Arc<Page>>,
     Extension(rights): Extension<Rights>,
+    headers: axum::http::HeaderMap,
 ) -> Response {
     let reader = Reader {
         build: bundle::hash(),
@@ -159,6 +161,8 @@ pub(super) async fn stream(
         user: rights.viewer("").name,
         may_switch: rights.principal.may(SWITCH).is_ok(),
         may_drain: rights.principal.may(Action::Operate(Act::DrainAgents, Object::All)).is_ok(),
+        may_sign_out: crate::access::rights::session_of_browser(&headers).is_some()
+            && !rights.proved_name().is_empty(),
         warning: rights.warning(),
     };
     let first = [RETRY.as_bytes(), &event("reader", &reader)].concat();

@@ -37,8 +37,9 @@ impl Member<'_> {
         let mut _keyless;
         loop {
             let key = self.socket.key();
-            let (url, timeout) = (self.url, self.config.session_timeout);
-            let problem = match Candidacy::enter(url, timeout, self.address, Some(&key)).await {
+            let url = self.url.with_key(self.socket.tls.authority().cluster());
+            let timeout = self.config.session_timeout;
+            let problem = match Candidacy::enter(&url, timeout, self.address, Some(&key)).await {
                 Ok(Entry::Candidate(entered)) => {
                     match self.win(candidacy.insert(entered), &key).await? {
                         Ok(true) => return Ok(Turn::Elected),

@@ -1,10 +1,10 @@
-//! What restoring a registry does to who is let in. A restore never opens a closed cluster, and reports
-//! everybody who gets access or rights back.
+//! What restoring a registry does to who is let in. A restore never opens a closed cluster, undoes no
+//! revocation, and reports everybody who gets access or rights back.
 
 use super::Content;
 use crate::convert::access::{grant_out, members_out};
 use headroom_allocator_core::{
-    access::{Closing, Credential, Holder},
+    access::{Closing, Credential, Holder, Revoked},
     record::Record,
 };
 use headroom_proto::v1;
@@ -59,6 +59,7 @@ pub(super) fn reconcile(restored: &mut Content, replaced: &Content, now_s: u64) 
     if stays_closed {
         keep_closed(restored, replaced);
     }
+    keep_revocations(restored, replaced);
     let only_in = |one: &Content, other: &Content| {
         let (mut one, other) = (credentials(one, now_s), credentials(other, now_s));
         one.retain(|key, _| !other.contains_key(key));
@@ -79,22 +80,56 @@ pub(super) fn reconcile(restored: &mut Content, replaced: &Content, now_s: u64) 
 
 /// The nodes' keys come along: an open cluster's backup lacks them, and all nodes would be refused.
 fn keep_closed(restored: &mut Content, replaced: &Content) {
-    let is_kept = |record: &Record| {
+    take_from_replaced(restored, replaced, |record| {
         matches!(
             record,
             Record::Closing(..)
                 | Record::Credential(_, Some(Credential { holder: Holder::Node { .. }, .. }))
         )
-    };
-    for record in restored.records.extract_if(.., |record| is_kept(record)) {
+    });
+    restored.version = restored.version.max(replaced.version);
+}
+
+fn revocations(content: &Content) -> BTreeMap<Revoked, u64> {
+    let all = content.records.iter().filter_map(|record| match record {
+        Record::Revocation(revoked, Some(since_s)) => Some((revoked.clone(), *since_s)),
+        _ => None,
+    });
+    all.collect()
+}
+
+/// What was revoked after the backup stays as it is now.
+fn keep_revocations(restored: &mut Content, replaced: &Content) {
+    let known = revocations(restored);
+    let mut later = revocations(replaced);
+    later.retain(|revoked, since_s| known.get(revoked).is_none_or(|known_s| known_s < since_s));
+    take_from_replaced(restored, replaced, |record| {
+        later.contains_key(&match record {
+            Record::Revocation(revoked, _) => revoked.clone(),
+            Record::Credential(key, _) => Revoked::Credential(key.clone()),
+            Record::Grant(name, _) => Revoked::Rights(name.clone()),
+            Record::Secret(id, _) => Revoked::Rights(id.owner.clone()),
+            _ => return false,
+        })
+    });
+}
+
+/// Gives `restored` such records of `replaced` in place of its own.
+fn take_from_replaced(
+    restored: &mut Content,
+    replaced: &Content,
+    is_taken: impl Fn(&Record) -> bool,
+) {
+    for record in restored.records.extract_if(.., |record| is_taken(record)) {
         restored.values.remove(&record.key());
     }
-    for record in replaced.records.iter().filter(|record| is_kept(record)) {
+    for record in replaced.records.iter().filter(|record| is_taken(record)) {
         let key = record.key();
         restored.values.extend(replaced.values.get(&key).map(|value| (key.clone(), value.clone())));
         restored.records.push(record.clone());
+        restored.version.format = restored.version.format.max(replaced.version.format);
     }
-    restored.version = restored.version.max(replaced.version).with(&restored.records);
+    restored.version = restored.version.with(&restored.records);
 }
 
 /// Where the members of a closed cluster expect its allocator. `None`: it has none on other machines.
@@ -144,6 +179,33 @@ mod tests {
         let stored = Content::read(restored.version, restored.values).expect("records");
         assert!(closed(&stored).is_some() && credentials(&stored, 5).keys().eq(["e", "n"]));
         assert_eq!(stored.version.needs, 5, "an allocator that knows no keys could lead");
+    }
+
+    #[test]
+    fn what_was_revoked_after_a_backup_stays_revoked() {
+        let mut restored = content(&[
+            EVE,
+            TOKEN,
+            r#"grant/eve {"viewer":true}"#,
+            r#"secret/eve/KEY {"sealed":"x","since_s":1}"#,
+            r#"grant/ci {"operator":true}"#,
+            "revoked_rights/ci 3",
+            r#"grant/dan {"docker":true}"#,
+            "revoked_rights/dan 2",
+        ]);
+        let replaced = content(&[
+            "revoked_credential/e 4",
+            "revoked_rights/eve 4",
+            r#"grant/ci {"viewer":true}"#,
+            "revoked_rights/ci 4",
+            "revoked_rights/dan 2",
+        ]);
+        let report = reconcile(&mut restored, &replaced, 5);
+        assert!(report.grants.keys().eq(["ci", "dan"]) && !report.grants["ci"].operator);
+        let stored = Content::read(restored.version, restored.values).expect("records");
+        assert!(credentials(&stored, 5).keys().eq(["t"]));
+        assert!(!stored.values.contains_key("secret/eve/KEY"));
+        assert_eq!(revocations(&stored), revocations(&replaced));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 mod cluster;
 
 use super::{Content, OwnKey, RegistryError, Store, own_key::demanded};
-use crate::state::{candidacy::Candidacy, lease::Lease};
+use crate::state::{candidacy::Candidacy, ensemble_acls::Audience, lease::Lease};
 use cluster::Note;
 use headroom_allocator_core::{
     epoch::Epoch,
@@ -26,6 +26,7 @@ pub(crate) struct Ensemble {
     lease: Lease,
     note: Note,
     newer: Newer,
+    candidacy: Candidacy,
     registry: Registry<Candidacy>,
 }
 
@@ -42,8 +43,16 @@ impl Ensemble {
     ) -> Result<Self, RegistryError> {
         let note = state_dir.map_or_else(|| Ok(Note::none()), Note::read)?;
         let Version { format, needs } = Version::OWN;
-        let registry = Registry::new(candidacy, (format, needs), MAX_PART_BYTES);
-        Ok(Self { runtime: Handle::current(), url, lease, note, newer: Newer::default(), registry })
+        let registry = Registry::new(candidacy.clone(), (format, needs), MAX_PART_BYTES);
+        Ok(Self {
+            runtime: Handle::current(),
+            url,
+            lease,
+            note,
+            newer: Newer::default(),
+            candidacy,
+            registry,
+        })
     }
 
     /// Checks whether this allocator could lead: the registry is its cluster's, it knows the format, and
@@ -74,6 +83,13 @@ impl Ensemble {
             }
         });
         done.map_err(|error| self.named(error))
+    }
+
+    /// `key`: the one that the cluster demands, if it is closed.
+    fn protect(&mut self, key: Option<&str>) -> Result<(), RegistryError> {
+        let audience = if key.is_some() { Audience::Allocators } else { Audience::Everybody };
+        let candidacy = self.candidacy.clone();
+        self.wait(async move |_| Ok(candidacy.set_audience(audience).await?))
     }
 
     fn named(&self, fault: StoreError<Error>) -> RegistryError {
@@ -122,6 +138,7 @@ impl Store for Ensemble {
     }
 
     fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), RegistryError> {
+        self.protect(self.registry.key().map(str::to_owned).as_deref())?;
         let cluster = self.cluster(None);
         let (new, epoch) = (cluster.clone(), (epoch.number, epoch.complete_since));
         self.wait(async move |registry| registry.begin_epoch(new, epoch).await)?;
@@ -129,10 +146,18 @@ impl Store for Ensemble {
     }
 
     fn commit(&mut self, records: &[Record]) -> Result<(), RegistryError> {
-        let (newer, demand) = (&mut self.newer, demand(Version::OWN, records));
+        let has_secret = records.iter().any(|record| matches!(record, Record::Secret(..)));
+        let for_secrets = has_secret.then(|| {
+            let Version { format, needs } = Version::OWN.with(records);
+            Demand { format: (format, needs), key: self.registry.key().map(str::to_owned) }
+        });
+        let demand = demand(Version::OWN, records).or(for_secrets);
+        let newer = &mut self.newer;
+        let closing = records.iter().rev().find_map(demanded);
         let records = records.iter().map(|record| (record.key(), newer.value(record)));
         let records: Vec<_> = records.collect();
-        self.wait(async move |registry| registry.commit(records, demand).await)
+        self.wait(async move |registry| registry.commit(records, demand).await)?;
+        closing.map_or(Ok(()), |key| self.protect(key))
     }
 
     fn replace(&mut self, epoch: Epoch, content: &Content) -> Result<(), RegistryError> {
@@ -141,6 +166,7 @@ impl Store for Ensemble {
         let Version { format, needs } = content.version;
         let own = || Demand { format: (format, needs), key: None };
         let demand = demand(content.version, &content.records).unwrap_or_else(own);
+        self.protect(demand.key.as_deref())?;
         let values = content.values.clone();
         self.wait(async move |registry| registry.replace(cluster, epoch, demand, values).await)
     }

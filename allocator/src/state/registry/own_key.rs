@@ -4,7 +4,10 @@ use super::RegistryError;
 use headroom_allocator_core::{access::Closing, record::Record};
 use headroom_server::ownership::keep_owner;
 use headroom_tls::{Fingerprint, Key, KeyError, replace_private};
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 /// The file with the cluster's private key, in the state directory.
 pub(crate) const CLUSTER_KEY: &str = "cluster.key";
@@ -49,6 +52,34 @@ impl OwnKey {
     pub(crate) fn is_entered(state_dir: &Path) {
         // Without the file there is nothing to forget. If it stays, it names the key that counts anyway.
         let _ = fs::remove_file(state_dir.join(NEW_KEY));
+    }
+}
+
+/// The cluster's key, for work on a registry while no allocator runs.
+#[derive(Debug)]
+pub struct KeyFile {
+    pub(super) key: Key,
+    dir: PathBuf,
+}
+
+impl KeyFile {
+    /// `None`: there is no such file.
+    ///
+    /// # Errors
+    /// It cannot be read, or has no key.
+    pub fn load(path: &Path) -> Result<Option<Self>, KeyError> {
+        let dir = path.parent().unwrap_or(path).to_owned();
+        Ok(Key::load(path)?.map(|key| Self { key, dir }))
+    }
+
+    /// That of an allocator, if this user can read it.
+    #[must_use]
+    pub fn of_allocator(state_dir: &Path) -> Option<Self> {
+        Self::load(&state_dir.join(CLUSTER_KEY)).ok()?
+    }
+
+    pub(super) fn own(&self) -> OwnKey {
+        OwnKey::new(self.key.fingerprint(), &self.dir)
     }
 }
 

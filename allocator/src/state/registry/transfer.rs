@@ -2,7 +2,7 @@
 //! stores the copy that a running allocator has made.
 
 use super::{
-    Content, Embedded, Ensemble, MEMBERS_PORT, RegistryError, Store,
+    Content, Embedded, Ensemble, KeyFile, MEMBERS_PORT, RegistryError, Store,
     access::{self, AccessReport},
     backup_folder::{self, BackupFolder},
     export,
@@ -70,6 +70,12 @@ pub enum TransferError {
     /// An allocator leads.
     #[error("allocators are running at {0}; stop them first")]
     Running(EnsembleUrl),
+    /// Without the key, the records could not be closed to others, or not be opened by the allocators.
+    #[error(
+        "the registry is that of a closed cluster, and its records on {0} need that cluster's key; name the file \
+         with --key, or put it on this machine with `headroom key restore`"
+    )]
+    NeedsKey(EnsembleUrl),
     /// The ensemble refuses.
     #[error("{url}: {source}")]
     Ensemble {
@@ -119,8 +125,8 @@ pub struct Summary {
 ///
 /// # Errors
 /// There is none, it is in use, or an allocator would refuse it.
-pub async fn check(place: &Place) -> Result<Summary, TransferError> {
-    summarize(&read(place).await?)
+pub async fn check(place: &Place, key: Option<&KeyFile>) -> Result<Summary, TransferError> {
+    summarize(&read(&place.with_key(key)).await?)
 }
 
 /// Copies a registry, in a new epoch above those of both places. A crash leaves the target as it was,
@@ -132,9 +138,18 @@ pub async fn copy(
     from: &Place,
     to: &Place,
     options: CopyOptions,
+    key: Option<&KeyFile>,
 ) -> Result<Summary, TransferError> {
-    let content = read(from).await?;
+    let content = read(&from.with_key(key)).await?;
     summarize(&content)?;
+    if let Place::Ensemble(url) = to
+        && !url.has_password()
+        && access::closed(&content).is_some()
+        && key.is_none_or(|key| key.own().check(&content.records).is_err())
+    {
+        return Err(TransferError::NeedsKey(url.clone()));
+    }
+    let to = &to.with_key(key);
     if let Place::File(path) = to {
         let file = export::encode(&content).map_err(|source| file_error(path, source))?;
         let with_files = options.with_files && from.has_all_files(&content.records);
@@ -299,6 +314,13 @@ fn file_error(path: &Path, source: io::Error) -> TransferError {
 }
 
 impl Place {
+    fn with_key(&self, key: Option<&KeyFile>) -> Self {
+        match (self, key) {
+            (Self::Ensemble(url), Some(file)) => Self::Ensemble(url.with_key(&file.key)),
+            _ => self.clone(),
+        }
+    }
+
     /// Whether all files that its records name should be in [`Self::existing_files`].
     #[must_use]
     pub fn has_all_files(&self, records: &[Record]) -> bool {

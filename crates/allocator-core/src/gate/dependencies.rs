@@ -50,7 +50,12 @@ impl Subjects {
             Record::Limit { .. } => self.limits = true,
             Record::Maintenance(..) => self.maintenance = true,
             Record::Lending(LendingScope::Cluster, _) => self.lending = true,
-            Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => self.access = true,
+            Record::Closing(..)
+            | Record::Credential(..)
+            | Record::Grant(..)
+            | Record::PersonUid(..)
+            | Record::Revocation(..)
+            | Record::Secret(..) => self.access = true,
             // It comes with a record about the agent or the framework.
             Record::Removed(_) => {}
             // Only the effects of its own command rest on it, and readers, who wait for all records.

@@ -6,15 +6,17 @@ use crate::{
     model::{
         access::{
             Access, AccessChange, Credential, Grant, Guest, Holder, Joining, MAX_CREDENTIALS,
-            MAX_GONE_KEYS, MAX_GRANTS, MAX_NAME_BYTES, Terms,
+            MAX_GONE_KEYS, MAX_GRANTS, MAX_NAME_BYTES, MAX_PERSON_UIDS, MAX_REVOCATIONS,
+            PERSON_UIDS, Revoked, Terms,
         },
         effect::Effect,
         hello::AgentHello,
         record::Record,
         reply::{Refusal, Reply},
+        secrets::{MAX_SECRETS_OF_OWNER, SealedSecret, SecretId},
     },
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 const TOO_MANY: Refusal = Refusal::Bound {
     what: "keys, tokens and invitations",
@@ -30,9 +32,7 @@ impl Machine {
     ) -> Result<Reply, Refusal> {
         match change {
             AccessChange::Close(closing, cluster) => {
-                let record = Record::Closing(closing, cluster);
-                effects.push(Effect::Persist(record.clone()));
-                self.restore_access(record);
+                self.enter_access_record(Record::Closing(closing, cluster), effects);
             }
             AccessChange::Admit(credentials) => self.admit(credentials, effects)?,
             AccessChange::Join(joining) => self.join(*joining, effects)?,
@@ -40,6 +40,10 @@ impl Machine {
                 fingerprints.iter().for_each(|fingerprint| self.expel(fingerprint, effects));
             }
             AccessChange::Grant(name, grant) => self.grant(name, grant, effects)?,
+            AccessChange::NoteRevocations(all, now_s) => {
+                all.into_iter().for_each(|revoked| self.note_revocation(revoked, now_s, effects));
+            }
+            AccessChange::Secret(id, secret) => self.set_secret(id, secret, effects)?,
         }
         Ok(Reply::Done)
     }
@@ -186,6 +190,61 @@ impl Machine {
         Ok(())
     }
 
+    fn enter_access_record(&mut self, record: Record, effects: &mut Vec<Effect>) {
+        effects.push(Effect::Persist(record.clone()));
+        self.restore_access(record);
+    }
+
+    fn note_revocation(&mut self, revoked: Revoked, now_s: u64, effects: &mut Vec<Effect>) {
+        let known = &self.state.access.revocations;
+        // A restore has to tell two revocations apart, also in one second or after the clock was set back.
+        let since_s = known.get(&revoked).map_or(now_s, |earlier| now_s.max(earlier + 1));
+        if known.len() >= MAX_REVOCATIONS
+            && let Some((oldest, _)) = known.iter().min_by_key(|(_, since_s)| **since_s)
+        {
+            self.enter_access_record(Record::Revocation(oldest.clone(), None), effects);
+        }
+        self.enter_access_record(Record::Revocation(revoked, Some(since_s)), effects);
+    }
+
+    fn set_secret(
+        &mut self,
+        id: SecretId,
+        secret: Option<SealedSecret>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refusal> {
+        let others =
+            self.state.access.secrets_of(&id.owner).filter(|(other, _)| **other != id).count();
+        if secret.is_some() && others >= MAX_SECRETS_OF_OWNER {
+            let hint = "`headroom secret delete` removes one";
+            return Err(Refusal::Bound {
+                what: "secrets of yours",
+                bound: MAX_SECRETS_OF_OWNER,
+                hint,
+            });
+        }
+        let record = Record::Secret(id, secret);
+        record.check_size()?;
+        self.enter_access_record(record, effects);
+        Ok(())
+    }
+
+    /// Gives a principal a user ID of their own. The search begins at a hash of the name, so that the principal gets
+    /// the same one after the restore of an older backup.
+    pub(crate) fn assign_uid(&mut self, principal: &str, effects: &mut Vec<Effect>) {
+        let known = &self.state.access.uids;
+        if principal.is_empty() || known.contains_key(principal) || known.len() >= MAX_PERSON_UIDS {
+            return;
+        }
+        let taken: BTreeSet<_> = known.values().copied().collect();
+        let first =
+            PERSON_UIDS.start + crc32fast::hash(principal.as_bytes()) % PERSON_UIDS.len() as u32;
+        let mut candidates = (first..PERSON_UIDS.end).chain(PERSON_UIDS.start..first);
+        if let Some(uid) = candidates.find(|uid| !taken.contains(uid)) {
+            self.enter_access_record(Record::PersonUid(principal.to_owned(), uid), effects);
+        }
+    }
+
     /// One member can't pose as another. An agent without a key came from this machine, or while the
     /// cluster was open.
     pub(crate) fn check_key(&self, hello: &AgentHello) -> Result<(), Refusal> {
@@ -257,6 +316,13 @@ impl Machine {
                 access.insert(fingerprint, credential);
             }
             Record::Grant(name, Some(grant)) => _ = access.grants.insert(name, *grant),
+            Record::PersonUid(name, uid) => _ = access.uids.insert(name, uid),
+            Record::Revocation(revoked, Some(since_s)) => {
+                access.revocations.insert(revoked, since_s);
+            }
+            Record::Revocation(revoked, None) => _ = access.revocations.remove(&revoked),
+            Record::Secret(id, Some(secret)) => _ = access.secrets.insert(id, secret),
+            Record::Secret(id, None) => _ = access.secrets.remove(&id),
             _ => {}
         }
     }

@@ -219,6 +219,8 @@ impl Machine {
         let handle = TaskHandle::from_number(self.ids.give());
         let owner = self.state.frameworks.get_mut(&framework)?;
         let (user, given_id) = (owner.info.user.clone(), owner.info.given_id.clone());
+        let person = self.state.access.uids.get_key_value(&owner.info.principal);
+        let person = person.map(|(name, uid)| (name.clone(), *uid));
         let said = if kind.is_executor() {
             owner.executors.insert((agent, revocable, Arc::clone(&name)), handle);
             owner.info.payload.clone()
@@ -261,6 +263,7 @@ impl Machine {
             framework,
             given_id,
             user,
+            person,
             role,
             revocable,
             shared_gpu,

@@ -91,7 +91,12 @@ impl Machine {
                 self.removed = ids;
                 Ok(())
             }
-            Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => {
+            Record::Closing(..)
+            | Record::Credential(..)
+            | Record::Grant(..)
+            | Record::PersonUid(..)
+            | Record::Revocation(..)
+            | Record::Secret(..) => {
                 self.restore_access(record);
                 Ok(())
             }

@@ -160,7 +160,7 @@ impl Machine {
                 self.settle_unheard(handle, status, effects);
             }
             if end_is_news {
-                let owner = owner.unwrap_or_else(|| ["?", "", ""].map(str::to_owned));
+                let owner = owner.unwrap_or_else(|| (["?", "", ""].map(str::to_owned), None));
                 self.remember(handle, owner, status, effects);
             }
             if is_over && (status.uuid.is_none() || !is_heard) {
@@ -175,7 +175,10 @@ impl Machine {
     fn remember(
         &mut self,
         handle: TaskHandle,
-        [framework_name, framework_user, framework_principal]: [String; 3],
+        ([framework_name, framework_user, framework_principal], parent_job): (
+            [String; 3],
+            Option<u64>,
+        ),
         status: &Arc<TaskStatus>,
         effects: &mut Vec<Effect>,
     ) {
@@ -192,6 +195,7 @@ impl Machine {
                 framework_name,
                 framework_user,
                 framework_principal,
+                parent_job,
                 role,
                 status,
             };

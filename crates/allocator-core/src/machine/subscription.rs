@@ -70,6 +70,7 @@ impl Machine {
         let launches = self.state.frameworks.get(&id).into_iter().flat_map(Framework::launches);
         self.move_tasks(launches.copied().collect());
         if !is_recorded {
+            self.assign_uid(&info.principal, effects);
             effects.push(Effect::Persist(Record::Framework(id, info.into())));
         }
         effects.push(Effect::Framework(id, FrameworkEvent::Subscribed { session }));

@@ -1,9 +1,12 @@
 //! Whom the allocator lets in from other machines: keys and secrets by their fingerprints, and what
-//! their owners may do. The core never sees a key or a secret.
+//! their owners may do. The core never sees a key or the value of a secret.
 
-use crate::amounts::ids::AgentId;
+use crate::{
+    amounts::ids::AgentId,
+    model::secrets::{SealedSecret, SecretId},
+};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 /// Maximum number of keys, tokens and open invitations.
 pub const MAX_CREDENTIALS: usize = 50_000;
@@ -11,6 +14,13 @@ pub const MAX_CREDENTIALS: usize = 50_000;
 pub const MAX_GONE_KEYS: usize = 10_000;
 /// Maximum number of people, frameworks and users with rights of their own.
 pub const MAX_GRANTS: usize = 10_000;
+/// Maximum number of revocations that are remembered. Then the oldest one is forgotten.
+pub const MAX_REVOCATIONS: usize = 50_000;
+/// Maximum number of principals who get a user ID. The tasks of further ones need accounts on the nodes.
+pub const MAX_PERSON_UIDS: usize = 50_000;
+/// The user IDs of principals who have no account on a node. They lie above those of SSSD, FreeIPA and subuid(5), in
+/// a range that systemd leaves unused, and below 2^31.
+pub const PERSON_UIDS: Range<u32> = 2_100_000_000..2_140_000_000;
 /// Maximum length of a principal's name, in bytes.
 pub const MAX_NAME_BYTES: usize = 128;
 /// All roles, or all users, in a [`Grant`].
@@ -41,8 +51,23 @@ pub struct Access {
     pub credentials: BTreeMap<String, Credential>,
     /// Rights by the name of a person, a framework's token, or a user of the machine.
     pub grants: BTreeMap<String, Grant>,
+    /// By the name of a principal: one of [`PERSON_UIDS`].
+    pub uids: BTreeMap<String, u32>,
+    /// What operators have taken back, and when, in seconds since 1970. A restored backup does not bring it back.
+    pub revocations: BTreeMap<Revoked, u64>,
+    /// The secrets that jobs can name.
+    pub secrets: BTreeMap<SecretId, SealedSecret>,
     /// The keys of agents.
     pub(crate) keys: BTreeMap<AgentId, String>,
+}
+
+/// What an operator has taken back.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Revoked {
+    /// The key or token with this fingerprint.
+    Credential(String),
+    /// Some or all rights of this name.
+    Rights(String),
 }
 
 /// What a key or a secret proves.
@@ -185,6 +210,10 @@ pub enum AccessChange {
     Expel(Vec<String>),
     /// What a principal may do; none: nothing.
     Grant(String, Option<Grant>),
+    /// Remembers that these are taken back at this time, in seconds since 1970.
+    NoteRevocations(Vec<Revoked>, u64),
+    /// Stores a secret; none: deletes it.
+    Secret(SecretId, Option<SealedSecret>),
 }
 
 /// A guest with an invitation.
@@ -243,6 +272,17 @@ impl Access {
 }
 
 impl Grant {
+    /// Whether it allows all that the other one does.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        self.operator
+            || !other.operator
+                && self.viewer >= other.viewer
+                && self.docker >= other.docker
+                && other.roles.iter().all(|role| self.covers_role(role))
+                && other.users.iter().all(|user| self.covers_user(user))
+    }
+
     /// Whether it covers a role: by its name, or by that of a role above it.
     #[must_use]
     pub fn covers_role(&self, role: &str) -> bool {

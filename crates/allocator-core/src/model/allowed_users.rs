@@ -2,7 +2,7 @@
 //! as attributes, so that work is not placed where it would be refused.
 
 use crate::amounts::names::MAX_NAME_BYTES;
-use std::{collections::BTreeMap, ops::Bound};
+use std::{collections::BTreeMap, fmt, ops::Bound};
 
 /// Begins the names of all these attributes.
 pub const PREFIX: &str = "headroom.allow";
@@ -13,6 +13,45 @@ const DOCKER: &str = "headroom.allow_docker";
 const NO: &str = "false";
 
 type Attributes = BTreeMap<String, String>;
+
+/// What a node's settings keep out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exclusion<'a> {
+    Root,
+    /// A system account other than root.
+    SystemAccount(&'a str),
+    /// A user that `allowed_users` lacks.
+    Unlisted(&'a str),
+    Docker,
+}
+
+/// A sentence about the node, without its subject.
+impl fmt::Display for Exclusion<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Root => write!(
+                f,
+                "runs nothing as root; choose another --user, or ask its owner for `allow_root = true`"
+            ),
+            Self::SystemAccount(user) => write!(
+                f,
+                "runs nothing as the system account {user}; choose another --user, or ask its owner for \
+                 `allowed_users = [\"*\", {user:?}]`"
+            ),
+            Self::Unlisted(user) => {
+                write!(
+                    f,
+                    "runs nothing as {user}; ask its owner to add {user:?} to `allowed_users`"
+                )
+            }
+            Self::Docker => write!(
+                f,
+                "runs no Docker containers; use --image, or ask its owner for `allow_docker = true`"
+            ),
+        }?;
+        write!(f, " in agent.toml")
+    }
+}
 
 /// The attributes of a node with these settings. `users`: `None` allows all.
 #[must_use]
@@ -36,17 +75,17 @@ pub(crate) fn restricts_users(attributes: &Attributes) -> bool {
     attributes.contains_key(USERS) || attributes.contains_key(ROOT)
 }
 
-/// The setting that keeps `user` off the node, if one does.
+/// What keeps `user` off the node, if anything does. Only the node knows its system accounts.
 #[must_use]
-pub fn refusing_setting(attributes: &Attributes, user: &str) -> Option<&'static str> {
+pub fn exclusion<'a>(attributes: &Attributes, user: &'a str) -> Option<Exclusion<'a>> {
     if matches!(user, "root" | "0") && attributes.contains_key(ROOT) {
-        return Some("allow_root");
+        return Some(Exclusion::Root);
     }
     let from_users = attributes.range::<str, _>((Bound::Included(USERS), Bound::Unbounded));
     let mut lists = from_users.take_while(|(name, _)| name.starts_with(USERS)).peekable();
     let has_list = lists.peek().is_some();
     let is_listed = lists.any(|(_, list)| list.split(',').any(|listed| listed == user));
-    (has_list && !is_listed).then_some("allowed_users")
+    (has_list && !is_listed).then_some(Exclusion::Unlisted(user))
 }
 
 pub(crate) fn refuses_docker(attributes: &Attributes) -> bool {
@@ -62,11 +101,11 @@ mod tests {
         let users: Vec<_> = (0..200).map(|number| format!("user{number}")).collect();
         let node = attributes(Some(&users), true, true);
         assert!(node.len() > 1 && node.values().all(|list| list.len() <= MAX_NAME_BYTES));
-        assert!(users.iter().all(|user| refusing_setting(&node, user).is_none()));
-        assert_eq!(refusing_setting(&node, "user"), Some("allowed_users"));
+        assert!(users.iter().all(|user| exclusion(&node, user).is_none()));
+        assert_eq!(exclusion(&node, "user"), Some(Exclusion::Unlisted("user")));
         assert_eq!(
-            refusing_setting(&attributes(Some(&[]), true, true), "a"),
-            Some("allowed_users")
+            exclusion(&attributes(Some(&[]), true, true), "a"),
+            Some(Exclusion::Unlisted("a"))
         );
     }
 
@@ -75,7 +114,7 @@ mod tests {
         assert!(attributes(None, true, true).is_empty());
         let node = attributes(None, false, false);
         assert!(restricts_users(&node) && refuses_docker(&node));
-        assert_eq!(refusing_setting(&node, "0"), Some("allow_root"));
-        assert_eq!(refusing_setting(&node, "alice"), None);
+        assert_eq!(exclusion(&node, "0"), Some(Exclusion::Root));
+        assert_eq!(exclusion(&node, "alice"), None);
     }
 }

@@ -35,6 +35,8 @@ pub struct FrameworkInfo {
     /// The person or framework that subscribed it, as it has proved. Empty: a user of the allocator's
     /// machine, or the cluster is open.
     pub principal: String,
+    /// The job whose token has subscribed or submitted it.
+    pub parent_job: Option<u64>,
     /// How long its tasks survive a disconnected framework.
     pub failover_timeout: Duration,
     /// It accepts lent (revocable) resources.
@@ -75,9 +77,9 @@ impl FrameworkInfo {
         [&self.person, &self.principal].into_iter().find(|it| !it.is_empty()).unwrap_or(&self.user)
     }
 
-    /// What ended tasks remember of their framework: its name, user and principal.
-    pub(crate) fn ownership(&self) -> [String; 3] {
-        [&self.name, &self.user, &self.principal].map(String::clone)
+    /// What ended tasks remember of their framework: its name, user and principal, and its parent job.
+    pub(crate) fn ownership(&self) -> ([String; 3], Option<u64>) {
+        ([&self.name, &self.user, &self.principal].map(String::clone), self.parent_job)
     }
 
     pub(crate) fn check_size(&self) -> Result<(), Refusal> {

@@ -11,7 +11,7 @@ pub use newer::{Newer, read_all};
 use crate::{
     amounts::ids::{self, AgentId, FrameworkId},
     model::{
-        access::{Closing, Credential, Grant},
+        access::{Closing, Credential, Grant, Revoked},
         agent_status::Standing,
         command::AgentHello,
         framework_info::FrameworkInfo,
@@ -21,6 +21,7 @@ use crate::{
         quota::Quota,
         reply::Refusal,
         reservation::Parts,
+        secrets::{SealedSecret, SecretId},
         volume::VolumeName,
     },
 };
@@ -29,7 +30,7 @@ use thiserror::Error;
 
 /// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
 /// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 12;
+pub const FORMAT: u64 = 13;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
@@ -55,12 +56,15 @@ impl Version {
     const WITH_GANG_ARRAYS: Self = Self { format: FORMAT, needs: 11 };
     /// Allocators up to format 11 would start all workers of a pool, as tasks of an array.
     const WITH_POOLS: Self = Self { format: FORMAT, needs: 12 };
+    /// Allocators up to format 12 would start a job without its secrets.
+    const WITH_SECRETS: Self = Self { format: FORMAT, needs: 13 };
 
     /// What a registry has to say from now on, if these records are in it.
     #[must_use]
     pub fn with(self, records: &[Record]) -> Self {
         records.iter().fold(self, |version, record| match record {
             Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
+            Record::Secret(_, Some(_)) => version.max(Self::WITH_SECRETS),
             Record::Job(key, Some(json))
                 if key.starts_with("job/") && json.contains(r#""is_pool":true"#) =>
             {
@@ -150,6 +154,12 @@ pub enum Record {
     Credential(String, Option<Credential>),
     /// What the principal with this name may do; none: nothing.
     Grant(String, Option<Box<Grant>>),
+    /// The user ID of the principal with this name, for nodes that have no such account.
+    PersonUid(String, u32),
+    /// When an operator took this back, in seconds since 1970; none: it is forgotten.
+    Revocation(Revoked, Option<u64>),
+    /// A user's secret; none: it is deleted.
+    Secret(SecretId, Option<SealedSecret>),
     /// A record of the allocator's job table, which the core does not read: its whole key, whose kind is `job` or
     /// begins with `job_`, and its JSON; none: it is removed.
     Job(String, Option<Arc<str>>),
@@ -217,6 +227,10 @@ impl Record {
             Self::Closing(..) => "access/closing".to_owned(),
             Self::Credential(fingerprint, _) => format!("credential/{fingerprint}"),
             Self::Grant(name, _) => format!("grant/{name}"),
+            Self::PersonUid(name, _) => format!("person_uid/{name}"),
+            Self::Revocation(Revoked::Credential(key), _) => format!("revoked_credential/{key}"),
+            Self::Revocation(Revoked::Rights(name), _) => format!("revoked_rights/{name}"),
+            Self::Secret(SecretId { owner, name }, _) => format!("secret/{owner}/{name}"),
             Self::Job(key, _) => key.clone(),
             Self::Lending(LendingScope::Cluster, _) => "lending/cluster".to_owned(),
             Self::Lending(LendingScope::Agent(id), _) => format!("lending/agent/{id}"),
@@ -268,6 +282,9 @@ impl Record {
             | Self::Closing(..)
             | Self::Credential(..)
             | Self::Grant(..)
+            | Self::PersonUid(..)
+            | Self::Revocation(..)
+            | Self::Secret(..)
             | Self::Job(..) => 0,
             Self::Removed(ids) => ids.last().map_or(0, |id| ids::epoch(*id)),
         }
@@ -290,6 +307,9 @@ impl Record {
             | Self::Closing(..)
             | Self::Credential(..)
             | Self::Grant(..)
+            | Self::PersonUid(..)
+            | Self::Revocation(..)
+            | Self::Secret(..)
             | Self::Job(..) => 4,
         };
         match self {

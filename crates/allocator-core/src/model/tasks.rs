@@ -164,6 +164,8 @@ pub struct EndedTask {
     pub framework_user: String,
     /// [`crate::model::framework_info::FrameworkInfo::principal`]
     pub framework_principal: String,
+    /// As its framework had it.
+    pub parent_job: Option<u64>,
     /// The name of the task's role, whose slot another role may have by now.
     pub role: Arc<str>,
     /// The node may be lost by now.

@@ -5,7 +5,7 @@ use crate::{
     amounts::resources::Amounts,
     model::{
         agents::Agent,
-        allowed_users::{refuses_docker, refusing_setting},
+        allowed_users::{Exclusion, exclusion, refuses_docker},
         capability::Lack,
         constraint::{Constraint, Predicate, Selector, Subject},
         domain::Domain,
@@ -22,8 +22,8 @@ pub enum Barrier<'a> {
     Lack(Lack),
     /// The agent violates this constraint of the framework.
     Constraint(&'a Constraint),
-    /// This setting of the agent keeps the framework's user out, or else Docker.
-    Refused { setting: &'static str, user: Option<&'a str> },
+    /// The agent's settings keep the framework's user out, or Docker.
+    Refused(Exclusion<'a>),
     /// The framework's tasks leave results, and the agent cannot keep any more.
     NoSpaceForResults,
 }
@@ -51,14 +51,13 @@ impl Seat {
         let lack = knows.lack(agent.total.amounts, agent.node.domain.as_ref(), own);
         let attributes = &agent.node.attributes;
         let violated = |constraint| match needs_docker(constraint) && refuses_docker(attributes) {
-            true => Barrier::Refused { setting: "allow_docker", user: None },
+            true => Barrier::Refused(Exclusion::Docker),
             false => Barrier::Constraint(constraint),
         };
-        let refused = |setting| Barrier::Refused { setting, user: Some(&self.user) };
         let lacks_space = knows.leaves_results && agent.report.refuses_results;
         lack.map(Barrier::Lack)
             .or_else(|| self.constraints.fault(agent.subject()).map(violated))
-            .or_else(|| refusing_setting(attributes, &self.user).map(refused))
+            .or_else(|| exclusion(attributes, &self.user).map(Barrier::Refused))
             .or(lacks_space.then_some(Barrier::NoSpaceForResults))
     }
 
@@ -89,12 +88,7 @@ impl fmt::Display for Barrier<'_> {
                     "it is in another region, and the framework lacks the capability REGION_AWARE"
                 )
             }
-            Self::Refused { setting, user: Some(user) } => {
-                write!(f, "it runs nothing as {user} ({setting} in its settings)")
-            }
-            Self::Refused { setting, user: None } => {
-                write!(f, "it runs no Docker containers ({setting} in its settings)")
-            }
+            Self::Refused(exclusion) => write!(f, "it {exclusion}"),
             Self::NoSpaceForResults => {
                 write!(f, "its disk is nearly full, so it takes no tasks with results")
             }

@@ -7,6 +7,7 @@
 //! only what both its user and its launcher may.
 
 mod denied;
+mod job_scope;
 mod missing_right;
 mod named;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use crate::{
 use std::{fmt, sync::Arc};
 
 pub use denied::Denied;
+pub use job_scope::{JobScope, Lineage};
 pub use missing_right::{MissingRight, Right};
 
 /// Who calls.
@@ -46,6 +48,8 @@ pub struct Named {
     pub grant: Grant,
     /// Mesos' rules, which allow more than the grant. Principals of Mesos' file have them.
     pub acls: Option<Arc<Acls>>,
+    /// Set if one of its jobs calls.
+    pub scope: Option<JobScope>,
 }
 
 /// A user of the machine.
@@ -63,6 +67,8 @@ pub struct User {
     pub acls: Option<Arc<Acls>>,
     /// Set if a confined task calls: who launched it. Without a name and rules, nobody who has rights now.
     pub launcher: Option<Arc<Named>>,
+    /// Set if one of the user's jobs calls with its token.
+    pub scope: Option<JobScope>,
 }
 
 /// What a caller wants to do.
@@ -115,6 +121,7 @@ pub struct Owner<'a> {
     pub user: Account<'a>,
     /// The person or framework that made it. Empty: a user of the allocator's machine.
     pub principal: &'a str,
+    pub lineage: Lineage,
 }
 
 /// A user that a request or a description names.
@@ -141,6 +148,7 @@ impl Principal {
     /// # Errors
     /// It may not.
     pub fn may(&self, action: Action<'_>) -> Result<(), Denied> {
+        self.scope().map_or(Ok(()), |scope| scope.may(action))?;
         match (self, action) {
             (Self::Operator, _) | (Self::Node(_), Action::Link) => Ok(()),
             (Self::Nobody, Action::Link) => Err(Denied::NoMember),
@@ -153,6 +161,18 @@ impl Principal {
             (Self::User(user), action) => user.may(action).and_then(|()| user.launcher_may(action)),
             (Self::Named(named), action) => named.may(action),
         }
+    }
+
+    /// Set if a job calls that opens only itself and its children.
+    #[must_use]
+    pub fn scope(&self) -> Option<JobScope> {
+        self.own_user().and_then(|user| user.scope).or_else(|| self.named()?.scope)
+    }
+
+    /// Whether the caller's scope, if it has one, includes something of its owner.
+    #[must_use]
+    pub fn reaches(&self, lineage: Lineage) -> bool {
+        self.scope().is_none_or(|scope| scope.includes(lineage))
     }
 
     /// The user that the caller's tasks run as if nothing else is said. `None`: the agent's.

@@ -134,9 +134,7 @@ const fn remedy(barrier: &Barrier<'_>) -> &'static str {
             "let the framework say that it can use GPUs, or what it wants; or add a node without GPUs"
         }
         Barrier::Lack(Lack::Region) => "let the framework say that it knows of regions",
-        Barrier::Refused { .. } => {
-            "use another user or node, or have the node's operator change its agent.toml"
-        }
+        Barrier::Refused(_) => "use another user or node, or ask the node's owner for that setting",
         Barrier::NoSpaceForResults => {
             "free space on the node, for example with `headroom job fetch JOB --delete`"
         }

@@ -22,8 +22,8 @@ const GRACE: Duration = Duration::from_millis(200);
 /// Time for a member to grant a session, when it is only asked for its timeout.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// With credentials, others may only read who leads.
-static LEADER_ACL: [Acl; 2] = [
+/// Others may only read.
+pub static READABLE_ACL: [Acl; 2] = [
     Acl::new_const(Permission::ALL, "auth", ""),
     Acl::new_const(Permission::READ, "world", "anyone"),
 ];
@@ -34,6 +34,12 @@ pub enum NoSession {
     /// No member can open one.
     #[error("{0}")]
     Unable(String),
+    /// The session lacks the key of a closed cluster.
+    #[error(
+        "its records are closed to all who lack the cluster's key or the URL's password; `headroom key restore` gives \
+         an allocator the key, and `headroom registry` takes it with --key FILE"
+    )]
+    Closed,
     /// It lacks requests that Headroom needs.
     #[error("the ensemble is older than ZooKeeper 3.5, the first version that works; upgrade it")]
     TooOld,
@@ -62,7 +68,7 @@ impl EnsembleUrl {
             let client = self.session(session_timeout).await?;
             // The nodes above it may allow nothing but reading.
             if !matches!(client.check_stat(&self.0.path).await, Ok(Some(_))) {
-                let options = CreateMode::Persistent.with_acls(self.leader_acl());
+                let options = CreateMode::Persistent.with_acls(self.path_acl());
                 client.mkdir(&self.0.path, &options).await?;
             }
             Ok::<_, NoSession>(client)
@@ -89,7 +95,11 @@ impl EnsembleUrl {
 
     async fn session_with(&self, members: &str, session: Duration) -> Result<Client, Error> {
         let Parts { credentials, security, .. } = &*self.0;
-        let connector = Client::connector().with_session_timeout(session);
+        let mut connector = Client::connector().with_session_timeout(session);
+        // An ensemble that asks for SASL may refuse other schemes.
+        if let Some(of_key) = self.1.as_ref().filter(|_| !security.has_sasl) {
+            connector = connector.with_auth("digest", of_key.as_bytes());
+        }
         security.connect(connector, members, credentials.as_deref()).await
     }
 
@@ -144,21 +154,18 @@ impl EnsembleUrl {
         client.chroot(self.0.path.clone()).map_err(|_| Error::BadArguments(&"not a path"))
     }
 
+    /// Rights on the cluster's path when it is created.
+    fn path_acl(&self) -> Acls<'static> {
+        if self.has_password() { Acls::new(&READABLE_ACL) } else { Acls::anyone_all() }
+    }
+
     /// Rights on the nodes that say who leads.
     #[must_use]
     pub fn leader_acl(&self) -> Acls<'static> {
-        match self.0.credentials {
-            Some(_) => Acls::new(&LEADER_ACL),
-            None => Acls::anyone_all(),
-        }
-    }
-
-    /// Rights on the registry.
-    #[must_use]
-    pub fn registry_acl(&self) -> Acls<'static> {
-        match self.0.credentials {
-            Some(_) => Acls::creator_all(),
-            None => Acls::anyone_all(),
+        if self.1.is_some() && !self.0.security.has_sasl {
+            Acls::new(&READABLE_ACL)
+        } else {
+            self.path_acl()
         }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Security {
     /// None: connections are not encrypted.
     tls: Option<Tls>,
     /// Credentials are for SASL (DIGEST-MD5), not for ZooKeeper's own scheme.
-    has_sasl: bool,
+    pub(crate) has_sasl: bool,
 }
 
 /// Certificates and a key, as PEM texts.

@@ -13,7 +13,10 @@ const EXAMPLE: &str = "USER:PASSWORD";
 
 /// An ensemble, and the path of one cluster in it. The password is never printed. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
-pub struct EnsembleUrl(pub(crate) Arc<Parts>);
+pub struct EnsembleUrl(pub(crate) Arc<Parts>, pub(crate) Option<KeyCredentials>);
+
+/// `user:password` for ZooKeeper's scheme `digest`, derived from the cluster's key.
+type KeyCredentials = Arc<str>;
 
 #[derive(PartialEq, Eq)]
 pub(crate) struct Parts {
@@ -31,6 +34,19 @@ impl EnsembleUrl {
     #[must_use]
     pub fn is_scheme_of(text: &str) -> bool {
         ["zk:", "zks:", "file:"].iter().any(|scheme| text.trim_start().starts_with(scheme))
+    }
+
+    /// For sessions that also prove the cluster's key, which opens the records of a closed cluster.
+    #[must_use]
+    pub fn with_key(&self, key: &headroom_tls::Key) -> Self {
+        let credentials = format!("headroom-cluster:{}", key.password_for("zookeeper"));
+        Self(Arc::clone(&self.0), Some(credentials.into()))
+    }
+
+    /// Whether the operator has given it a password.
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        self.0.credentials.is_some()
     }
 
     /// `host:port` of the first member.
@@ -98,12 +114,15 @@ impl FromStr for EnsembleUrl {
         let scheme = if is_encrypted { "zks" } else { "zk" };
         let user = if credentials.is_some() { "USER:PASSWORD@" } else { "" };
         let (members, path) = split(place, &format!("{scheme}://{user}"))?;
-        Ok(Self(Arc::new(Parts {
-            members,
-            path,
-            credentials: credentials.map(str::to_owned),
-            security,
-        })))
+        Ok(Self(
+            Arc::new(Parts {
+                members,
+                path,
+                credentials: credentials.map(str::to_owned),
+                security,
+            }),
+            None,
+        ))
     }
 }
 

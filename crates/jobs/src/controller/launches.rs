@@ -11,9 +11,11 @@ use crate::{
 use headroom_allocator_core::{command::Command, effect::OfferMade, machine::DEFAULT_REFUSAL};
 use std::sync::Arc;
 
-/// Whether the job's owner had the rights for its tasks a moment ago. If that is not known, it has them checked.
+/// Whether the job's owner had the rights and secrets for its tasks a moment ago. If that is not known, it has them checked.
 pub(super) fn is_permitted(job: &mut Job, cx: &mut Context<'_>) -> bool {
-    if job.summary().principal.is_empty() && job.spec().submitter.is_empty() {
+    let summary = job.summary();
+    if summary.principal.is_empty() && summary.secrets.is_empty() && job.spec().submitter.is_empty()
+    {
         return true;
     }
     let permit = &mut job.controller.permit;

@@ -42,7 +42,7 @@ impl Engine {
     pub fn explain_failed_dependency(&self, job: &Job, viewer: &Viewer) -> Option<String> {
         let failed = self.failed_dependency(job)?;
         let mut text = describe(failed);
-        if viewer.sees_all_of(failed.summary())
+        if viewer.sees_all_of(failed)
             && let Some(cause) = failed.explain_failure()
         {
             text += &format!(": {cause}");

@@ -2,7 +2,7 @@
 
 use super::Engine;
 use crate::job::{Job, Summary};
-use headroom_allocator_core::authorize::{Action, Principal};
+use headroom_allocator_core::authorize::{Action, Lineage, Principal};
 use thiserror::Error;
 
 /// Who asks.
@@ -26,17 +26,28 @@ impl Viewer {
         job.user == self.name && job.principal.is_empty() && self.proved.is_empty()
     }
 
-    /// Whether the caller sees its command line, rows and messages.
-    #[must_use]
-    pub fn sees_all_of(&self, job: &Summary) -> bool {
+    fn owns(&self, job: &Summary) -> bool {
         self.principal == Principal::Operator || self.has_submitted(job) || self.is_user_of(job)
     }
 
+    /// Whether the caller sees its command line, rows and messages.
+    #[must_use]
+    pub fn sees_all_of(&self, job: &Job) -> bool {
+        self.sees_details(job.summary(), job.lineage())
+    }
+
+    /// The same for what remains of a job, such as an event.
+    #[must_use]
+    pub fn sees_details(&self, job: &Summary, lineage: Lineage) -> bool {
+        self.owns(job) && self.principal.reaches(lineage)
+    }
+
+    /// Whether the caller sees its name and state. A job sees those of all its owner's, because scripts count them.
     #[must_use]
     pub fn sees(&self, job: &Summary) -> bool {
         let user = if job.user.is_empty() { "root" } else { &job.user };
         let may = |action| self.principal.may(action).is_ok();
-        self.sees_all_of(job) || may(Action::See) || may(Action::SeeOf(user))
+        self.owns(job) || may(Action::See) || may(Action::SeeOf(user))
     }
 }
 

@@ -6,7 +6,7 @@ use super::Engine;
 use crate::{
     attempt::Attempt,
     checkpoint::Checkpoints,
-    context::Now,
+    context::{FileProblem, Now},
     error::JobError,
     expiry::ExpiryClock,
     job::{Job, Summary},
@@ -44,6 +44,7 @@ fn expire_results(
     job: &mut Job,
     clock: &ExpiryClock,
     state: &State,
+    now: Time,
     is_needed: bool,
     most: usize,
 ) -> usize {
@@ -63,6 +64,11 @@ fn expire_results(
         is_past(result) && result.has_files() && !is_spared
     });
     expired.truncate(most);
+    if let Some(first) = expired.first().and_then(|number| job.results.get(*number)) {
+        let detail =
+            format!("the results of {} task(s) have reached store_retention", expired.len());
+        job.report(now, FileProblem::ResultExpired, first.task_id.clone(), detail);
+    }
     for number in &expired {
         job.results.update(*number, TaskResult::expire);
     }
@@ -124,7 +130,7 @@ impl Engine {
         let mut changed = Vec::new();
         for (number, job) in &mut self.jobs {
             let before = budget;
-            budget -= expire_results(job, clock, state, needed.contains(number), budget);
+            budget -= expire_results(job, clock, state, now.time, needed.contains(number), budget);
             if is_older(job, clock, self.limits.store_retention_ms) {
                 budget -= expire_checkpoints(job, budget);
             }

@@ -31,6 +31,15 @@ pub struct Summary {
     pub inputs: Vec<String>,
     /// A submission that is repeated with the same one gets the same job. 0: none.
     pub request_id: u64,
+    /// The job whose token has submitted it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parent_job: Option<u64>,
+    /// Whether its token opens all jobs of its owner.
+    #[serde(skip_serializing_if = "is_default")]
+    pub opens_all_jobs: bool,
+    /// The names of its owner's secrets that its tasks get.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secrets: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -22,12 +22,14 @@ use tokio::{process::Command, time::timeout};
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The beginnings of the agent's variables that the script needs too.
-const OF_THE_NODE: [&str; 7] = [
+const OF_THE_NODE: [&str; 9] = [
     headroom_server::subcontainer::SOCKET_VARIABLE,
     "CUDA_",
     "HEADROOM_JOB",
     "HEADROOM_HIDDEN_PATHS",
+    "HEADROOM_READABLE_PATHS",
     "HEADROOM_WRITABLE_PATHS",
+    headroom_proto::jobs::SECRETS_VARIABLE,
     "NVIDIA_",
     "HEADROOM_GPU_",
 ];
@@ -108,6 +110,7 @@ pub(super) fn replace_unusable_paths(environment: &mut Environment) -> bool {
 
 pub(super) fn is_of_node(name: &OsStr) -> bool {
     OF_THE_NODE.iter().any(|it| name.as_bytes().starts_with(it.as_bytes()))
+        || crate::environment::secret_names().iter().any(|secret| name == secret.as_str())
 }
 
 /// Sets the variables that differ between the job's nodes.

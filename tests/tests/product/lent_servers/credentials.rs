@@ -18,7 +18,7 @@ fn a_credential_survives_the_allocator_and_not_its_job() {
     cluster.operator().out("headroom grant ann --operator");
     cluster.laptop.shell("bob").out("headroom run -d -c 0.1 -n other sleep 600");
     cluster.laptop.shell("ann").out(
-        "headroom run -d -c 0.1 -n second sleep 600; headroom run -d -c 0.1 -n first sleep 600
+        "headroom run -d -c 0.1 -n second sleep 600; headroom run -d -c 0.1 -n first --manage-jobs sleep 600
         headroom exec first env | grep ^HEADROOM_JOB_ > credential",
     );
     cluster.kill_allocator();

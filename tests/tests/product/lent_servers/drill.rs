@@ -90,7 +90,7 @@ fn run(settings: Settings) {
 
 fn start_cluster(settings: Settings, scratch: &Path) -> Option<FaultyCluster> {
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
-    let installed = [(client.as_path(), "/mnt/client"), (scratch, "/mnt/scratch")];
+    let installed = [(client.as_path(), "/usr/local/src/client"), (scratch, "/mnt/scratch")];
     let agent_settings =
         if settings.has_scratch_directory() { "writable_paths = ['/mnt/scratch']" } else { "" };
     FaultyCluster::start(settings.allocators, NODE_CPUS, "", agent_settings, &installed)

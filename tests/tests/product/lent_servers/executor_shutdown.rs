@@ -21,11 +21,16 @@ fn start(allocator_count: usize) -> Option<(FaultyCluster, Started)> {
     needs!(Cloudpickle, Packaging, Python);
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
     let settings = "session_timeout = '4s'";
-    let cluster =
-        FaultyCluster::start(allocator_count, 64, settings, "", &[(&client, "/mnt/client")])?;
+    let cluster = FaultyCluster::start(
+        allocator_count,
+        64,
+        settings,
+        "",
+        &[(&client, "/usr/local/src/client")],
+    )?;
     let ann = cluster.base.laptop.shell("ann");
     ann.write_file("pool.py", SCRIPT);
-    let mut executor = ann.spawn("PYTHONPATH=/mnt/client exec python3 pool.py");
+    let mut executor = ann.spawn("PYTHONPATH=/usr/local/src/client exec python3 pool.py");
     executor.wait_for_output("result 1", LONG);
     Some((cluster, executor))
 }

@@ -61,7 +61,8 @@ fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
 fn an_executor_that_finishes_on_a_full_disk_leaves_no_job_after_a_crash() {
     needs!(Cloudpickle, Packaging, Python);
     let client = Path::new(env!("CARGO_MANIFEST_DIR")).join("../integrations/python");
-    let Some(cluster) = FaultyCluster::start(1, 64, "", "", &[(&client, "/mnt/client")]) else {
+    let Some(cluster) = FaultyCluster::start(1, 64, "", "", &[(&client, "/usr/local/src/client")])
+    else {
         return;
     };
     let ann = cluster.base.laptop.shell("ann");
@@ -72,7 +73,7 @@ with headroom_cluster.Executor(1, name='calls') as executor:
     print('closes')
 ";
     ann.write_file("calls.py", program);
-    let mut calls = ann.spawn("PYTHONPATH=/mnt/client exec python3 -u calls.py");
+    let mut calls = ann.spawn("PYTHONPATH=/usr/local/src/client exec python3 -u calls.py");
     calls.wait_for_output("result 1", LONG);
     cluster.fill_disk(Host::Allocator(0));
     ann.fails("seq -f %0100g 70000 | headroom run --each-line - echo", "is full");

@@ -3,20 +3,20 @@
 use headroom_tests::{LONG, ReferenceCluster, Shell, Started};
 use std::{env, path::Path, time::Duration};
 
-const SCRIPTS: &str = "/mnt/tests/python/notebook";
+const SCRIPTS: &str = "/usr/local/src/tests/python/notebook";
 
 /// With the index of packages that its nodes use.
 fn start() -> (ReferenceCluster, Started) {
     let dirs = [
-        ("PYTHON_CLIENT", "/mnt/client"),
-        ("NOTEBOOK", "/mnt/notebook"),
-        ("CPYTHON_TESTS", "/mnt/cpython"),
+        ("PYTHON_CLIENT", "/usr/local/src/client"),
+        ("NOTEBOOK", "/usr/local/src/notebook"),
+        ("CPYTHON_TESTS", "/usr/local/src/cpython"),
     ];
     let dirs = dirs.map(|(name, path)| {
         (env::var(format!("HEADROOM_{name}")).expect("cargo xtask test notebook sets it"), path)
     });
     let mut installed = Vec::from_iter(dirs.iter().map(|(dir, path)| (Path::new(dir), *path)));
-    installed.push((Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests"));
+    installed.push((Path::new(env!("CARGO_MANIFEST_DIR")), "/usr/local/src/tests"));
     let mut cluster = ReferenceCluster::without_nodes(&installed).expect("these tests need root");
     cluster.has_default_nodes = true;
     // A second node would take the tasks of the first for its owners.
@@ -26,11 +26,11 @@ fn start() -> (ReferenceCluster, Started) {
     );
     let index = cluster
         .operator()
-        .spawn("exec python3 -m http.server -d /mnt/notebook/wheels 8000 2> /dev/null");
+        .spawn("exec python3 -m http.server -d /usr/local/src/notebook/wheels 8000 2> /dev/null");
     cluster.operator().until("curl -f allocator:8000");
     for machine in [&cluster.laptop, &cluster.login] {
         machine.shell("ann").out(
-            "mkdir project; echo 'cd ~/project; PATH=/mnt/notebook/venv/bin:$PATH' >> .profile",
+            "mkdir project; echo 'cd ~/project; PATH=/usr/local/src/notebook/venv/bin:$PATH' >> .profile",
         );
     }
     (cluster, index)
@@ -88,7 +88,7 @@ fn the_generic_tests_of_cpython_pass() {
     let (cluster, _index) = start();
     run(
         cluster.laptop.shell("ann"),
-        &format!("python {SCRIPTS}/cpython.py /mnt/cpython/usr/lib/python3.11/test"),
+        &format!("python {SCRIPTS}/cpython.py /usr/local/src/cpython/usr/lib/python3.11/test"),
     );
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-/// All machines have the repository's tests and examples in `/mnt`, and the directories of these variables.
+/// All machines have the repository's tests and examples in `/usr/local/src`, and the directories of these variables.
 fn without_nodes(installed: &[(&str, &str)]) -> ReferenceCluster {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let examples = tests.join("../examples");
@@ -16,7 +16,7 @@ fn without_nodes(installed: &[(&str, &str)]) -> ReferenceCluster {
         .iter()
         .map(|(variable, _)| env::var_os(variable).expect("cargo xtask test lent sets it"));
     let dirs: Vec<_> = dirs.map(PathBuf::from).collect();
-    let mut binds = vec![(tests, "/mnt/tests"), (&examples, "/mnt/examples")];
+    let mut binds = vec![(tests, "/usr/local/src/tests"), (&examples, "/usr/local/src/examples")];
     binds.extend(dirs.iter().zip(installed).map(|(dir, (_, path))| (dir.as_path(), *path)));
     let cluster = ReferenceCluster::without_nodes(&binds).expect("these tests need root");
     cluster.operator().out("headroom role set '*' --opportunistic true");
@@ -35,12 +35,14 @@ fn prints(shell: Shell<'_>, line: &str, words: &str) {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn spark_computes_pi() {
-    let mut cluster =
-        without_nodes(&[("HEADROOM_SPARK", "/mnt/spark"), ("HEADROOM_LIBMESOS_DIR", "/mnt/lib")]);
+    let mut cluster = without_nodes(&[
+        ("HEADROOM_SPARK", "/usr/local/src/spark"),
+        ("HEADROOM_LIBMESOS_DIR", "/usr/local/src/lib"),
+    ]);
     cluster.join_both("");
     let line = format!(
-        "export HEADROOM_CREDENTIAL=~/token HEADROOM_CA=~/ca MESOS_NATIVE_JAVA_LIBRARY=/mnt/lib/libmesos.so
-        export SPARK_HOME=$(echo /mnt/spark/venv/lib/*/site-packages/pyspark) PYSPARK_PYTHON=/mnt/spark/venv/bin/python
+        "export HEADROOM_CREDENTIAL=~/token HEADROOM_CA=~/ca MESOS_NATIVE_JAVA_LIBRARY=/usr/local/src/lib/libmesos.so
+        export SPARK_HOME=$(echo /usr/local/src/spark/venv/lib/*/site-packages/pyspark) PYSPARK_PYTHON=/usr/local/src/spark/venv/bin/python
         exec $SPARK_HOME/bin/spark-submit --master mesos://{} --conf spark.cores.max=2 --conf spark.executor.cores=1 \
             $SPARK_HOME/examples/src/main/python/pi.py 4",
         cluster.address()
@@ -51,7 +53,7 @@ fn spark_computes_pi() {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn mesos_clients_run() {
-    let mut cluster = without_nodes(&[("HEADROOM_MESOS_CLIENTS", "/mnt/clients")]);
+    let mut cluster = without_nodes(&[("HEADROOM_MESOS_CLIENTS", "/usr/local/src/clients")]);
     // For Toil's job store.
     cluster.login.shell("root").out("mkdir -m 1777 /mnt/scratch");
     cluster.join_both("writable_paths = ['/mnt/scratch']");
@@ -68,14 +70,14 @@ fn mesos_clients_run() {
         "mesos_framework.js",
     ] {
         let interpreter =
-            if script.ends_with(".js") { "node" } else { "/mnt/clients/venv/bin/python" };
+            if script.ends_with(".js") { "node" } else { "/usr/local/src/clients/venv/bin/python" };
         let line = format!(
-            "cd /mnt/scratch; LENT=1 NODE_PATH=/mnt/clients/node_modules exec {interpreter} /mnt/tests/mesos/{script} 127.0.0.1:5050"
+            "cd /mnt/scratch; LENT=1 NODE_PATH=/usr/local/src/clients/node_modules exec {interpreter} /usr/local/src/tests/mesos/{script} 127.0.0.1:5050"
         );
         ann.out(&line);
     }
     // Its exit code is 1 in any case.
-    let go = "cd /mnt/clients/go; ! ./example-scheduler -url http://127.0.0.1:5050/api/v1/scheduler -exec.image '' -user ann \
+    let go = "cd /usr/local/src/clients/go; ! ./example-scheduler -url http://127.0.0.1:5050/api/v1/scheduler -exec.image '' -user ann \
         -server.address login -executor $PWD/example-executor -tasks 20 -cpu 0.1 -memory 16 -failoverTimeout 0s";
     prints(ann, go, "mission accomplished");
 }
@@ -83,11 +85,11 @@ fn mesos_clients_run() {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn yarn_counts_words() {
-    let mut cluster = without_nodes(&[("HEADROOM_YARN_DIR", "/mnt/yarn")]);
+    let mut cluster = without_nodes(&[("HEADROOM_YARN_DIR", "/usr/local/src/yarn")]);
     cluster.join_both("");
     // YARN runs on one machine, which has to be a node.
     let ann = cluster.nodes[0].shell("ann");
-    let fetched = ann.run("mkdir yarn; cp -r /mnt/yarn/hadoop-* yarn; echo export HEADROOM_YARN_DIR=~/yarn >> .profile");
+    let fetched = ann.run("mkdir yarn; cp -r /usr/local/src/yarn/hadoop-* yarn; echo export HEADROOM_YARN_DIR=~/yarn >> .profile");
     assert_eq!(fetched.code, 0, "`cargo xtask test yarn` fetches Hadoop: {fetched:?}");
     let mut up = ann.spawn("exec headroom yarn up --lent");
     up.wait_for_output("YARN serves", LONG);
@@ -100,7 +102,7 @@ fn yarn_counts_words() {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn gangs_train_as_their_guide_says() {
-    let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
+    let mut cluster = without_nodes(&[("HEADROOM_ML", "/usr/local/src/ml")]);
     cluster.join_both("");
     for (machine, per_node, script, words) in [
         (&cluster.login, 1, "mpi_sum.py", "rank 1 of 2: the sum is 3"),
@@ -111,7 +113,7 @@ fn gangs_train_as_their_guide_says() {
         let line = crate::ml::line(script).replace("-n 2", &format!("-n 2 --per-node {per_node}"));
         prints(
             machine.shell("ann"),
-            &format!("ln -sfn /mnt/ml/venv ml; ln -sf /mnt/examples .; {line}"),
+            &format!("ln -sfn /usr/local/src/ml/venv ml; ln -sf /usr/local/src/examples .; {line}"),
             words,
         );
     }
@@ -132,9 +134,10 @@ fn wait_for_next_checkpoint(ann: Shell<'_>) {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn training_ends_with_the_same_model_after_twelve_disturbances() {
-    let mut cluster = without_nodes(&[("HEADROOM_ML", "/mnt/ml")]);
+    let mut cluster = without_nodes(&[("HEADROOM_ML", "/usr/local/src/ml")]);
     cluster.join_both("");
-    let script = "/mnt/ml/venv/bin/python /mnt/examples/checkpoints/train.py 1000";
+    let script =
+        "/usr/local/src/ml/venv/bin/python /usr/local/src/examples/checkpoints/train.py 1000";
     let ann = cluster.laptop.shell("ann");
     let undisturbed =
         ann.spawn(&format!("mkdir state; {script} | tail -1")).done_within(10 * LONG).out;
@@ -182,7 +185,7 @@ fn training_ends_with_the_same_model_after_twelve_disturbances() {
 #[test]
 #[ignore = "cargo xtask test lent"]
 fn sweep_keeps_its_results_on_a_disk_that_is_91_percent_full() {
-    let mut cluster = without_nodes(&[("HEADROOM_SCIKIT_LEARN", "/mnt/scikit-learn")]);
+    let mut cluster = without_nodes(&[("HEADROOM_SCIKIT_LEARN", "/usr/local/src/scikit-learn")]);
     cluster.nodes[0].shell("root").out(
         "truncate -s 40G disk; mkfs.ext4 -q -m 0 disk; mkdir state; mount -o loop,noinit_itable disk state
         fallocate -l $(($(df --output=size state | tail -1) * 905 / 1000))K state/filler; df state | grep 91%",
@@ -191,12 +194,12 @@ fn sweep_keeps_its_results_on_a_disk_that_is_91_percent_full() {
     cluster.join_both("");
     let ann = cluster.laptop.shell("ann");
     ann.out(
-        "mkdir project; cd project; cp /mnt/tests/slurm/clients/sweep.py .
-        headroom run --array 1-100 -n sweep -m 512MiB --dir . -o score /mnt/scikit-learn/venv/bin/python sweep.py",
+        "mkdir project; cd project; cp /usr/local/src/tests/slurm/clients/sweep.py .
+        headroom run --array 1-100 -n sweep -m 512MiB --dir . -o score /usr/local/src/scikit-learn/venv/bin/python sweep.py",
     );
     assert_eq!(ann.spawn("headroom wait sweep").done_within(10 * LONG).code, 0);
     ann.out("headroom job history sweep --csv | grep node1");
     sleep(Duration::from_secs(300));
-    let expected = ann.out("/mnt/scikit-learn/venv/bin/python project/sweep.py {1..100}");
+    let expected = ann.out("/usr/local/src/scikit-learn/venv/bin/python project/sweep.py {1..100}");
     assert_eq!(ann.out("headroom job fetch sweep >&2; cat sweep/{1..100}/score"), expected);
 }

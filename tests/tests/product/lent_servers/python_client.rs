@@ -18,14 +18,14 @@ fn start_with(agent_settings: &str) -> ReferenceCluster {
 fn start_without_nodes() -> ReferenceCluster {
     let client = env::var("HEADROOM_PYTHON_CLIENT").expect("cargo xtask test python sets it");
     let installed = [
-        (Path::new(&client), "/mnt/client"),
-        (Path::new(env!("CARGO_MANIFEST_DIR")), "/mnt/tests"),
+        (Path::new(&client), "/usr/local/src/client"),
+        (Path::new(env!("CARGO_MANIFEST_DIR")), "/usr/local/src/tests"),
     ];
     let mut cluster = ReferenceCluster::without_nodes(&installed).expect("these tests need root");
     cluster.claimed_cpus = 5;
     let invitation = cluster.operator().out("headroom invite --person ann");
     let ann = cluster.laptop.shell("ann");
-    ann.out(&format!("rm -r .config; echo PATH=/mnt/client/venv/bin:/usr/bin >> .profile; cat > invitation <<'END'\n{invitation}\nEND"));
+    ann.out(&format!("rm -r .config; echo PATH=/usr/local/src/client/venv/bin:/usr/bin >> .profile; cat > invitation <<'END'\n{invitation}\nEND"));
     assert_eq!(ann.out("python -m headroom_cluster sign-in < invitation"), "signed in as ann");
     cluster
 }
@@ -37,15 +37,15 @@ fn the_python_client_passes_its_tests() {
     let token = cluster.operator().out("headroom token create script --role '*' --user bob");
     let ca = cluster.operator().out("headroom ca");
     let line = format!(
-        "echo '{token}' > token; echo '{ca}' > ca; ADDRESS={} python /mnt/tests/python/client.py -v",
+        "echo '{token}' > token; echo '{ca}' > ca; ADDRESS={} python /usr/local/src/tests/python/client.py -v",
         cluster.address()
     );
     let client = cluster.laptop.shell("ann").spawn(&line);
     // Bob has both clients.
     let invitation = cluster.operator().out("headroom invite --person bob");
     let files = cluster.laptop.shell("bob").spawn(&format!(
-        "PATH=/mnt/client/venv/bin:$PATH; python -m headroom_cluster sign-in <<'END'\n{invitation}\nEND
-        python /mnt/tests/python/files.py"
+        "PATH=/usr/local/src/client/venv/bin:$PATH; python -m headroom_cluster sign-in <<'END'\n{invitation}\nEND
+        python /usr/local/src/tests/python/files.py"
     ));
     let client = client.done_within(2 * LONG);
     let files = files.done_within(2 * LONG);
@@ -62,7 +62,7 @@ fn python_names_the_cause_of_each_incomplete_pipeline() {
     for Planted { name, words, .. } in incomplete::PLANTED {
         for job in [name.to_owned(), format!("{name}-third")] {
             let wait = format!("import headroom_cluster as h; h.Client().job(\"{job}\").wait()");
-            let done = bob.run(&format!("/mnt/client/venv/bin/python -c '{wait}'"));
+            let done = bob.run(&format!("/usr/local/src/client/venv/bin/python -c '{wait}'"));
             let error = done.err.split_once("JobFailed: ").unwrap_or_default().1;
             assert!(error.contains(words), "{job}: {done:?}");
         }
@@ -73,8 +73,10 @@ fn python_names_the_cause_of_each_incomplete_pipeline() {
 #[ignore = "cargo xtask test python"]
 fn a_map_is_right_after_three_preemptions_and_an_outage_of_the_allocator() {
     let mut cluster = start();
-    let mut map =
-        cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/preempted_map.py");
+    let mut map = cluster
+        .laptop
+        .shell("ann")
+        .spawn("exec python -u /usr/local/src/tests/python/preempted_map.py");
     for attempt in 1..=3 {
         map.wait_for_output(&format!("attempt {attempt} waits"), LONG);
         cluster.operator().out("headroom lending off; headroom lending on");
@@ -90,7 +92,8 @@ fn a_map_is_right_after_three_preemptions_and_an_outage_of_the_allocator() {
 #[ignore = "cargo xtask test python"]
 fn the_executor_passes_its_tests() {
     let cluster = start();
-    let done = cluster.laptop.shell("ann").spawn("python /mnt/tests/python/executor.py -v");
+    let done =
+        cluster.laptop.shell("ann").spawn("python /usr/local/src/tests/python/executor.py -v");
     let done = done.done_within(3 * LONG);
     assert_eq!(done.code, 0, "{}", done.err);
     // The worker of an executor whose calls fail has succeeded, which says nothing of its job.
@@ -104,7 +107,9 @@ fn the_files_that_calls_write_reach_the_laptop() {
     let cluster = start();
     let ann = cluster.laptop.shell("ann");
     let files = ["call_files", "shared_files"];
-    for tests in files.map(|file| ann.spawn(&format!("python /mnt/tests/python/{file}.py -v"))) {
+    for tests in
+        files.map(|file| ann.spawn(&format!("python /usr/local/src/tests/python/{file}.py -v")))
+    {
         let done = tests.done_within(3 * LONG);
         assert_eq!(done.code, 0, "{}", done.err);
     }
@@ -130,7 +135,8 @@ fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
     let mut map = ann.spawn("exec python -u slow.py");
     map.wait_for_output("waits 1", LONG);
     // Bob has only signed in with `headroom join`.
-    let attach = "/mnt/client/venv/bin/python -c 'import headroom_cluster as h; h.attach(1)'";
+    let attach =
+        "/usr/local/src/client/venv/bin/python -c 'import headroom_cluster as h; h.attach(1)'";
     cluster.laptop.shell("bob").fails(attach, "the calls of slow are ann's");
     cluster.operator().fails("headroom job retry 1", "Python executor");
     // A copy says that only if an older format suffices.
@@ -156,8 +162,10 @@ fn a_call_moves_away_from_a_node_whose_disk_is_full() {
     // Otherwise the node may preempt the workers before they write.
     cluster.join(0, "lent_disk_floor_mib = 0");
     // Their workers get ENOSPC for a result, for an argument, and in the function itself.
-    let mut calls =
-        cluster.laptop.shell("ann").spawn("exec python -u /mnt/tests/python/full_disk.py");
+    let mut calls = cluster
+        .laptop
+        .shell("ann")
+        .spawn("exec python -u /usr/local/src/tests/python/full_disk.py");
     calls.wait_for_output("all wait", LONG);
     cluster.join(1, "");
     cluster.nodes[0].shell("root").out(
@@ -259,7 +267,7 @@ fn start_with_index(agent_settings: &str) -> (ReferenceCluster, Started) {
     let cluster = start_with(&format!("{index}\n{agent_settings}"));
     let index = cluster
         .operator()
-        .spawn("exec python3 -m http.server -d /mnt/client/wheels 8000 2> index.log");
+        .spawn("exec python3 -m http.server -d /usr/local/src/client/wheels 8000 2> index.log");
     cluster.operator().until("curl -f allocator:8000");
     (cluster, index)
 }
@@ -299,7 +307,7 @@ fn a_build_that_is_preempted_starts_again() {
     // With a uv on its PATH, it waits for the index when it has begun the environment.
     ann.out(
         "echo numpy > wanted
-         headroom run --queue -n built --constraint @hostname=node1 -e PATH=/usr/bin:/mnt/client/venv/bin \
+         headroom run --queue -n built --constraint @hostname=node1 -e PATH=/usr/bin:/usr/local/src/client/venv/bin \
              --requirements wanted python -c 'import numpy'",
     );
     cluster.nodes[0]
@@ -320,7 +328,7 @@ fn an_executor_takes_its_project_along() {
     let done = cluster
         .laptop
         .shell("ann")
-        .spawn("python /mnt/tests/python/projects.py -v")
+        .spawn("python /usr/local/src/tests/python/projects.py -v")
         .done_within(3 * LONG);
     assert_eq!(done.code, 0, "{}", done.err);
 }
@@ -332,7 +340,7 @@ fn an_executor_runs_on_one_machine_without_a_sign_in() {
     let dan = cluster.login.shell("dan");
     let _up = dan.spawn("exec headroom up");
     dan.until("headroom run true");
-    let line = "/mnt/client/venv/bin/python -c 'import headroom_cluster as h
+    let line = "/usr/local/src/client/venv/bin/python -c 'import headroom_cluster as h
 with h.Executor() as it: print(*it.map(abs, [-1, -2]))'";
     assert_eq!(dan.out(line), "1 2");
     dan.out("headroom wait 2; headroom down --yes");
@@ -397,16 +405,16 @@ with h.Executor(h.Options(requirements=False, cpus=0.1), max_workers=2) as it:
 fn a_wheel_in_a_shared_folder_and_a_file_that_a_project_names_count_as_content() {
     let (cluster, _index) = start_with_index("");
     let ann = cluster.login.shell("ann");
-    cluster.login.shell("root").out("mkdir -m 777 /mnt/wheels");
+    cluster.login.shell("root").out("mkdir -m 777 /usr/local/src/wheels");
     ann.out(
-        "mkdir lib project; echo \"--find-links /mnt/wheels\nlib\" > project/wanted
+        "mkdir lib project; echo \"--find-links /usr/local/src/wheels\nlib\" > project/wanted
          printf '[project]\nname = \"lib\"\nversion = \"1\"\ndescription = \"\"' > lib/pyproject.toml
          echo 'tool.setuptools.dynamic.dependencies.file = \"more.txt\"' > project/pyproject.toml",
     );
     let run = "headroom run --constraint @hostname=node1 --dir project --requirements project/wanted python -c 'import lib'";
     for value in ["1", "2"] {
         ann.write_file("lib/lib.py", &format!("print({value})\n"));
-        ann.out("/mnt/client/venv/bin/python -m flit_core.wheel --outdir /mnt/wheels lib; chmod a+r /mnt/wheels/*");
+        ann.out("/usr/local/src/client/venv/bin/python -m flit_core.wheel --outdir /usr/local/src/wheels lib; chmod a+r /usr/local/src/wheels/*");
         assert_eq!(ann.out(run), value);
     }
     assert!(!ann.run(run).err.contains("installing"));

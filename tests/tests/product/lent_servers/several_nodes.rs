@@ -396,11 +396,12 @@ fn never_starts(user: Shell<'_>, gpus: &str) {
 fn only_the_gpus_that_the_operator_lists_are_lent() {
     needs!(CCompiler);
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let Some(mut cluster) = ReferenceCluster::without_nodes(&[(tests, "/mnt/tests")]) else {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[(tests, "/usr/local/src/tests")])
+    else {
         return;
     };
     for node in &cluster.nodes {
-        node.shell("root").out("cc -shared -fPIC -o libnvidia-ml.so.1 /mnt/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile");
+        node.shell("root").out("cc -shared -fPIC -o libnvidia-ml.so.1 /usr/local/src/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile");
     }
     cluster.join(0, "");
     never_starts(cluster.laptop.shell("ann"), "1");
@@ -550,24 +551,25 @@ fn a_step_with_a_wrong_image_or_mount_fails_with_the_cause() {
 fn pytorch_reaches_the_same_loss_on_two_nodes_as_on_one() {
     let prefix = env::var("HEADROOM_PYTORCH").expect("cargo xtask test pytorch sets it");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/pytorch");
-    let installed = [(Path::new(&prefix), "/mnt/pytorch"), (&example, "/mnt/example")];
+    let installed =
+        [(Path::new(&prefix), "/usr/local/src/pytorch"), (&example, "/usr/local/src/example")];
     let (mut cluster, _registries) =
         ImageRegistries::start(&installed).expect("this test needs root");
     // PyTorch has more than a gigabyte, so the image has only glibc and `torchrun`, and gets the rest as a mount. The
     // first line of `torchrun` has the path at which it was installed.
     cluster.laptop.shell("ann").out(
-        "base_layer; mkdir -p top/usr/local/bin; sed '1c #!/opt/conda/bin/python' /mnt/pytorch/bin/torchrun > top/usr/local/bin/torchrun
+        "base_layer; mkdir -p top/usr/local/bin; sed '1c #!/opt/conda/bin/python' /usr/local/src/pytorch/bin/torchrun > top/usr/local/bin/torchrun
         chmod +x top/usr/local/bin/torchrun; tar -cf top.tar -C top .
         tar -chf libc.tar /lib64/ld-linux* /lib/*-linux-gnu/lib{c,m,mvec,dl,rt,util,resolv,pthread}.so.? --ignore-failed-read
         image torch base.tar libc.tar top.tar; push torch",
     );
     join_with_usual_hosts_file(&mut cluster);
     let ann = cluster.login.shell("ann");
-    ann.out("cp /mnt/example/* .; sed '1c #!/mnt/pytorch/bin/python' /mnt/pytorch/bin/torchrun > .local/bin/torchrun; chmod +x .local/bin/torchrun");
+    ann.out("cp /usr/local/src/example/* .; sed '1c #!/usr/local/src/pytorch/bin/python' /usr/local/src/pytorch/bin/torchrun > .local/bin/torchrun; chmod +x .local/bin/torchrun");
     let runs = [(1, "train.sh"), (2, "train.sh"), (2, "train_in_image.sh")];
     let [one, two, in_image] = runs.map(|(nodes, script)| {
         let line = format!(
-            "IMAGE=torch MOUNTS=$PWD:/workspace,/mnt/pytorch:/opt/conda:ro sbatch -QW --nodes {nodes} -o out {script} || cat out >&2
+            "IMAGE=torch MOUNTS=$PWD:/workspace,/usr/local/src/pytorch:/opt/conda:ro sbatch -QW --nodes {nodes} -o out {script} || cat out >&2
             sed -n 's/^{nodes} ranks: //p' out"
         );
         let done = ann.spawn(&line).done_within(LONG);

@@ -30,6 +30,6 @@ fn tasks_see_only_system_directories_and_what_is_listed() {
         .operator()
         .out("headroom run --queue -n as-root true; headroom why as-root | grep 'as root'");
     cluster.nodes[0].shell("root").out(
-        "headroom doctor --agent-config agent.toml --state-dir state | grep 'ok *strict mode'",
+        "headroom doctor --agent-config agent.toml --state-dir state | grep 'closed to tasks: root'",
     );
 }

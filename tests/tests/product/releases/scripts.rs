@@ -14,7 +14,7 @@ fn record(client: &Path, daemons: &Path) -> TempDir {
     let name = client.file_name().expect("a name").display();
     let installed = [
         (daemons, "/usr/local/sbin/headroom"),
-        (client.parent().expect("a directory"), "/mnt/client"),
+        (client.parent().expect("a directory"), "/usr/local/src/client"),
         (Path::new(SCRIPTS), "/mnt/upgrade"),
         (record.path(), "/mnt/record"),
     ];
@@ -23,7 +23,7 @@ fn record(client: &Path, daemons: &Path) -> TempDir {
         cluster.join(0, "");
         cluster.laptop.shell("root").out("chown ann /mnt/record");
         let line = format!(
-            "install -D /mnt/client/{name} .local/bin/headroom; HEADROOM_REVOCABLE=1 bash /mnt/upgrade/script.sh /mnt/record"
+            "install -D /usr/local/src/client/{name} .local/bin/headroom; HEADROOM_REVOCABLE=1 bash /mnt/upgrade/script.sh /mnt/record"
         );
         let done = cluster.laptop.shell("ann").spawn(&line).done_within(2 * LONG);
         assert_eq!(done.code, 0, "{}", done.err);

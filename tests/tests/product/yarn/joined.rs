@@ -28,7 +28,7 @@ fn start_cluster(images: &[&str]) -> (ReferenceCluster, ImageRegistries) {
     ann.out(&format!("mkdir .docker; echo '{login}' > .docker/config.json"));
     for image in images {
         ann.out(&format!(
-            "XDG_RUNTIME_DIR=~ skopeo copy -q --dest-tls-verify=false oci:/mnt/hadoop/oci:{image} \
+            "XDG_RUNTIME_DIR=~ skopeo copy -q --dest-tls-verify=false oci:/usr/local/src/hadoop/oci:{image} \
                 docker://allocator:5000/team/{image}"
         ));
     }
@@ -281,9 +281,9 @@ fn what_keeps_node_managers_from_working_is_named() {
 
     // An image and an archive complete each other.
     cluster.login.shell("ann").out(
-        "XDG_RUNTIME_DIR=~ skopeo copy -q oci:/mnt/hadoop/oci:no-java oci-archive:no-java.tar",
+        "XDG_RUNTIME_DIR=~ skopeo copy -q oci:/usr/local/src/hadoop/oci:no-java oci-archive:no-java.tar",
     );
-    let flags = "--image no-java.tar --archive /mnt/hadoop/java";
+    let flags = "--image no-java.tar --archive /usr/local/src/hadoop/java";
     let firewall = |action: &str| {
         for node in &cluster.nodes {
             node.shell("root").out(&format!("ip rule {action} ipproto 6 dport 8031 prohibit"));

@@ -327,7 +327,7 @@ processes_and_disk_space_stay_the_owners() {
 }
 
 a_strict_node_shows_only_system_files() {
-    says 'lacks  strict mode' headroom doctor
+    says 'hidden files' headroom doctor
     service socket python3 -c 'import os, socket, time; os.umask(0); it = socket.socket(socket.AF_UNIX); it.bind("/data/db.sock"); it.listen(); time.sleep(900)'
     eventually says 'tasks can reach*/data/db.sock' headroom doctor
     echo secret | tee /etc/shop.conf /data/.env > /dev/null

@@ -7,7 +7,7 @@
 use crate::{
     runtime::{
         containers::{IMAGE_CHANGES_DIR, SupervisorSpec, WORKING_DIR_ATTRIBUTE},
-        supervisor::{hosts, user::TaskUser},
+        supervisor::{accounts, hosts, user::TaskUser},
     },
     sandbox::{
         cache_entry::{self, CONTENT},
@@ -141,7 +141,7 @@ pub(super) fn create(
         },
     )?;
     chdir(&root)?;
-    let hosts = launch.spec.hosts_file().map(fs::read).transpose()?;
+    let hosts = launch.spec.replaced_files.get(hosts::OF_NODE).map(fs::read).transpose()?;
     safe_path::as_owner(Some(owner), || complete(launch, hosts.as_deref(), owner))?;
     if let Some(dir) = launch.spec.overlaid_working_dir() {
         overlay_sandbox(&root, dir, &launch.sandbox, private).map_err(|error| {
@@ -242,21 +242,11 @@ fn complete(
         fs::read(path).map_or(Ok(()), |content| replace(path, &content))?;
     }
     hosts.map_or(Ok(()), |content| replace(hosts::OF_NODE, content))?;
-    let name = launch.spec.user.as_deref().unwrap_or("root");
-    let home =
-        launch.spec.env.get("HOME").filter(|home| !home.contains([':', '\n'])).map(Path::new);
-    let home = home.or(launch.home.as_deref()).unwrap_or(&launch.sandbox).display();
-    // Of two lines with one number, the first counts.
-    let passwd = format!(
-        "{name}:x:{uid}:{gid}::{home}:/bin/sh\n{}",
-        read_accounts(&root, "etc/passwd").unwrap_or_default()
-    );
-    replace("/etc/passwd", passwd.as_bytes())?;
-    let group = format!(
-        "{}\n{name}:x:{gid}:\n",
-        read_accounts(&root, "etc/group").unwrap_or_default().trim_end()
-    );
-    replace("/etc/group", group.trim_start().as_bytes())?;
+    let name = launch.spec.user_name().map_or("root", String::as_str);
+    for (path, line) in accounts::lines(name, (uid, gid), launch) {
+        let of_image = read_accounts(&root, path.trim_start_matches('/')).unwrap_or_default();
+        replace(path, accounts::add(path, &line, &of_image).as_bytes())?;
+    }
     if let Some(dir) = launch.spec.image.as_ref().and_then(|image| image.working_dir.as_ref()) {
         // If that fails and the directory is missing, the task's start says so.
         let _ = safe_path::open_or_make(&root, &below(Path::new("."), dir), None);

@@ -1,7 +1,7 @@
 //! Closes the node's Unix sockets with Landlock (landlock(7)). A read-only mount leaves socket files open, and
 //! abstract sockets belong to the network namespace, which the task shares. It also forbids writes outside of the task's
-//! own directories, because a later mount of the node is writable until init has noticed it. On a strict
-//! node it forbids reading what has appeared since the task's start.
+//! own directories, because a later mount of the node is writable until init has noticed it. And it
+//! forbids reading what has appeared since the task's start.
 
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};

@@ -21,7 +21,7 @@ use crate::runtime::containers::batch::shares_container;
 use crate::runtime::containers::{
     Isolation, Layout, SupervisorSpec, TEMPORARY_DIRS, outer_sandbox, private_dir, temporary_dir,
 };
-use crate::runtime::supervisor::{hosts, user::TaskUser};
+use crate::runtime::supervisor::user::TaskUser;
 use crate::sandbox::cache_entry::CONTENT;
 use crate::sys::mount_api::{
     attach, attach_at, can_isolate, clone_tree, clone_tree_at, set_read_only,
@@ -183,8 +183,8 @@ impl View {
         if let Some(cache) = launch.fetch.as_ref().and_then(|fetch| fetch.cache.as_ref()) {
             view.add(cache, |_| Ok(Content::MountPoint))?;
         }
-        if let Some(file) = launch.spec.hosts_file() {
-            view.add(Path::new(hosts::OF_NODE), |_| copy_of(file, false))?;
+        for (path, file) in &launch.spec.replaced_files {
+            view.add(Path::new(path), |_| copy_of(file, false))?;
         }
         if launch.spec.starts_containers {
             let path = fs::canonicalize(layout.state())?.join(SUBCONTAINER_ROOT);

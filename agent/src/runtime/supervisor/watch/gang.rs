@@ -81,11 +81,12 @@ impl Watch {
 
     /// Docker writes its containers' own.
     pub(super) fn write_hosts(&mut self) -> io::Result<()> {
-        let is_process = self.launch.spec.docker.is_none();
-        if let Some(job) =
-            self.launch.spec.job.as_mut().filter(|job| is_process && !job.hosts.is_empty())
+        let spec = &mut self.launch.spec;
+        if let Some(job) = spec.job.as_ref().filter(|job| !job.hosts.is_empty())
+            && spec.docker.is_none()
+            && let Some(file) = hosts::write(&self.dir, &job.hosts)?
         {
-            job.hosts_file = hosts::write(&self.dir, &job.hosts)?;
+            spec.replaced_files.insert(hosts::OF_NODE, file);
         }
         Ok(())
     }

@@ -55,6 +55,7 @@ pub(super) fn framework_in(
         user: plain("framework_info.user", &info.user)?,
         // Whoever subscribes has to prove it (`rights`).
         principal: String::new(),
+        parent_job: None,
         failover_timeout: timeout(info.failover_timeout())?,
         accepts_revocable: can(info, Capability::RevocableResources),
         only_revocable: false,

@@ -87,6 +87,8 @@ pub struct LaunchOrder {
     pub given_id: String,
     /// Whom to run as, if the task names nobody.
     pub user: String,
+    /// The name of the framework's principal, and their ID for a node that has no such account.
+    pub person: Option<(String, u32)>,
     /// The role.
     pub role: String,
     /// Whether what it holds is lent.

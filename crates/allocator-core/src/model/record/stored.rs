@@ -2,6 +2,7 @@
 
 use super::{KnownAgent, Record};
 use crate::amounts::time::millis;
+use crate::model::{access::Revoked, secrets::SecretId};
 use crate::{
     amounts::resources::{Amounts, named::Units},
     model::{
@@ -33,6 +34,8 @@ pub(super) struct StoredFramework {
     user: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     principal: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    parent_job: Option<u64>,
     failover_timeout_ms: u64,
     accepts_revocable: bool,
     only_revocable: bool,
@@ -62,6 +65,7 @@ impl From<&FrameworkInfo> for StoredFramework {
             roles: info.roles.clone(),
             user: info.user.clone(),
             principal: info.principal.clone(),
+            parent_job: info.parent_job,
             failover_timeout_ms: millis(info.failover_timeout),
             accepts_revocable: info.accepts_revocable,
             only_revocable: info.only_revocable,
@@ -83,6 +87,7 @@ impl From<StoredFramework> for FrameworkInfo {
             roles: stored.role.into_iter().chain(stored.roles).collect(),
             user: stored.user,
             principal: stored.principal,
+            parent_job: stored.parent_job,
             failover_timeout: Duration::from_millis(stored.failover_timeout_ms),
             accepts_revocable: stored.accepts_revocable,
             only_revocable: stored.only_revocable,
@@ -344,7 +349,12 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         }
         Record::LostAgent(_, known) => known.as_ref().and_then(write_lost),
         Record::Removed(ids) if !ids.is_empty() => json(ids),
-        Record::Closing(..) | Record::Credential(..) | Record::Grant(..) => write_access(record),
+        Record::Closing(..)
+        | Record::Credential(..)
+        | Record::Grant(..)
+        | Record::PersonUid(..)
+        | Record::Revocation(..)
+        | Record::Secret(..) => write_access(record),
         Record::Lending(scope, mode) => write_switch(scope, *mode),
         Record::Job(_, json) => json.as_ref().map(|json| json.as_bytes().to_vec()),
         Record::FrameworkRemoved(_)
@@ -384,6 +394,9 @@ fn write_access(record: &Record) -> Option<Vec<u8>> {
         }
         Record::Credential(_, credential) => json(credential.as_ref()?),
         Record::Grant(_, grant) => json(grant.as_ref()?),
+        Record::PersonUid(_, uid) => json(uid),
+        Record::Revocation(_, since_s) => json(since_s.as_ref()?),
+        Record::Secret(_, secret) => json(secret.as_ref()?),
         _ => None,
     }
 }
@@ -419,6 +432,16 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
         }
         "credential" => Record::Credential(name.to_owned(), Some(of(value)?)),
         "grant" => Record::Grant(name.to_owned(), Some(of(value)?)),
+        "person_uid" => Record::PersonUid(name.to_owned(), of(value)?),
+        "revoked_credential" => {
+            Record::Revocation(Revoked::Credential(name.to_owned()), Some(of(value)?))
+        }
+        "revoked_rights" => Record::Revocation(Revoked::Rights(name.to_owned()), Some(of(value)?)),
+        "secret" => {
+            let (owner, name) = name.rsplit_once('/').ok_or("the key names no owner")?;
+            let id = SecretId { owner: owner.to_owned(), name: name.to_owned() };
+            Record::Secret(id, Some(of(value)?))
+        }
         "role" => {
             let StoredRole { weight_milli, opportunistic, gpu_shares } = of(value)?;
             Record::Role { name: name.to_owned(), weight_milli, opportunistic, gpu_shares }
@@ -518,6 +541,12 @@ mod tests {
         comes_back(Record::Credential("print".to_owned(), Some(credential)));
         let grant = Grant { viewer: true, roles: vec!["a/b".to_owned()], ..Grant::default() };
         comes_back(Record::Grant("alice".to_owned(), Some(grant.into())));
+        comes_back(Record::PersonUid("a/b".to_owned(), 2_100_000_007));
+        comes_back(Record::Revocation(Revoked::Credential("print".to_owned()), Some(9)));
+        comes_back(Record::Revocation(Revoked::Rights("a/b".to_owned()), Some(9)));
+        let id = SecretId { owner: "a/b".to_owned(), name: "KEY".to_owned() };
+        let secret = crate::secrets::SealedSecret { sealed: "text".into(), since_s: 9 };
+        comes_back(Record::Secret(id, Some(secret)));
     }
 
     #[test]

@@ -37,6 +37,11 @@ pub enum Denied {
              a token (`headroom token create NAME`)"
     )]
     NoLauncher,
+    #[error(
+        "job {job} can open only itself and the jobs that it has submitted, not {thing}; a job that is submitted with \
+         --manage-jobs can open all jobs of its owner"
+    )]
+    OutOfScope { job: u64, thing: String },
     #[error("{0}")]
     NotGranted(Box<MissingRight>),
     #[error(

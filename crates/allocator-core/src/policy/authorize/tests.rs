@@ -11,8 +11,8 @@ fn user(uid: u32, name: &str) -> Principal {
     Principal::User(User { uid, name: name.to_owned(), ..User::default() })
 }
 
-const fn owner<'a>(user: Account<'a>, principal: &'a str) -> Owner<'a> {
-    Owner { user, principal }
+fn owner<'a>(user: Account<'a>, principal: &'a str) -> Owner<'a> {
+    Owner { user, principal, lineage: Default::default() }
 }
 
 fn every_action() -> [Action<'static>; 8] {
@@ -59,8 +59,14 @@ fn a_task_of_root_runs_others_as_root_and_operates_nothing() {
 fn a_person_may_do_what_was_granted_and_is_told_how_to_get_more() {
     let list = |name: &str| vec![name.to_owned()];
     let grant = Grant { roles: list("eng"), users: list("1000"), ..Grant::default() };
-    let named =
-        |grant| Principal::Named(Arc::new(Named { name: "spark".to_owned(), grant, acls: None }));
+    let named = |grant| {
+        Principal::Named(Arc::new(Named {
+            name: "spark".to_owned(),
+            grant,
+            acls: None,
+            scope: None,
+        }))
+    };
     let spark = named(grant.clone());
     let own = Action::Own(Thing::Task("a"), owner(ROOT, "spark"));
     for allowed in [Action::ViewCluster, Action::UseRole("eng/web"), Action::RunAs(ALICE), own] {
@@ -160,10 +166,12 @@ fn a_confined_task_needs_the_rights_of_both_its_user_and_its_launcher() {
     };
     let (roles, users) = (vec!["eng".to_owned()], vec!["alice".to_owned(), "bob".to_owned()]);
     let grant = Grant { roles, users, ..Grant::default() };
-    let of_spark = task(Named { name: "spark".to_owned(), grant, acls: None });
+    let of_spark = task(Named { name: "spark".to_owned(), grant, acls: None, scope: None });
     let alice = Account { name: "alice", uid: Some(1000) };
     let bob = Account { name: "bob", uid: Some(1001) };
-    let own = |user, principal| Action::Own(Thing::Task("t"), Owner { user, principal });
+    let own = |user, principal| {
+        Action::Own(Thing::Task("t"), Owner { user, principal, lineage: Default::default() })
+    };
     let allowed = [Action::UseRole("eng"), Action::RunAs(alice), own(alice, "spark")];
     let refused = [
         Action::UseRole("prod"),

@@ -63,7 +63,7 @@ pub(super) fn submission(
             let line = |call| format!("{name} {call} ").repeat(20_000) + "\n";
             (
                 format!(
-                    "env PYTHONPATH=/mnt/client PYTHONPYCACHEPREFIX=/tmp/$USER python3 ../map.py {witness} {name} {MAP_CALLS}"
+                    "env PYTHONPATH=/usr/local/src/client PYTHONPYCACHEPREFIX=/tmp/$USER python3 ../map.py {witness} {name} {MAP_CALLS}"
                 ),
                 one_file((0..MAP_CALLS).map(line).collect()),
             )

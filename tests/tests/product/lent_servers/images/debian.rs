@@ -32,8 +32,8 @@ fn a_task_sees_the_tree_that_umoci_unpacks() {
     let (cluster, _registries) = ImageRegistries::with_python();
     let ann = cluster.laptop.shell("ann");
     let files = ann.out(&format!(
-        "umoci unpack --rootless --image /mnt/python/oci:python bundle; find bundle -type f -perm /6000 | xargs chmod ug-s
-         find bundle -type d -perm /6000 | xargs chmod ug-s; cp /mnt/tests/images/tree.py .
+        "umoci unpack --rootless --image /usr/local/src/python/oci:python bundle; find bundle -type f -perm /6000 | xargs chmod ug-s
+         find bundle -type d -perm /6000 | xargs chmod ug-s; cp /usr/local/src/tests/images/tree.py .
          python3 tree.py bundle/rootfs | grep -Ev '{NOT_OF_THE_IMAGE}' > expected; wc -l < expected"
     ));
     assert!(files.parse::<u32>().unwrap() > 5_000);
@@ -68,7 +68,7 @@ fn another_python_than_the_laptops_is_named() {
     let invitation =
         cluster.operator().out("headroom invite --person ann | grep -om1 '[0-9.]*:5050/[^ ]*'");
     let line = format!(
-        "/mnt/other/bin/python -m venv venv; venv/bin/pip install --no-index -f /mnt/client/wheels /mnt/headroom/integrations/python
+        "/usr/local/src/other/bin/python -m venv venv; venv/bin/pip install --no-index -f /usr/local/src/client/wheels /usr/local/src/headroom/integrations/python
          push python team/python; DOCKER_CONFIG=login venv/bin/python -c 'from headroom_cluster import *; \
          sign_in(\"{invitation}\"); Executor(Options(image=\"team/python\")).submit(int).result()'"
     );
@@ -84,8 +84,8 @@ fn uv_downloads_a_package_once_for_a_user_and_a_node() {
     let (cluster, _registries) = ImageRegistries::with_python();
     let _index = cluster
         .operator()
-        .spawn("exec python3 -m http.server -d /mnt/client/wheels 8000 2> index.log");
-    let line = "python3 -m zipfile -e /mnt/client/wheels/uv-*.whl .; install uv-*/scripts/uv uv-program
+        .spawn("exec python3 -m http.server -d /usr/local/src/client/wheels 8000 2> index.log");
+    let line = "python3 -m zipfile -e /usr/local/src/client/wheels/uv-*.whl .; install uv-*/scripts/uv uv-program
         headroom run --constraint @hostname=node1 -m 512MiB $IMAGE --upload uv-program ./uv-program run --no-index \
             --find-links http://allocator:8000 --with numpy python -c 'import numpy'";
     let downloads = ["", "", "--image=python:3.11"].map(|image| {
@@ -99,7 +99,9 @@ fn uv_downloads_a_package_once_for_a_user_and_a_node() {
 #[ignore = "cargo xtask test images"]
 fn an_image_supplies_the_python_for_requirements_and_executors() {
     let (cluster, _registries) = ImageRegistries::with_python();
-    let _index = cluster.operator().spawn("exec python3 -m http.server -d /mnt/client/wheels 8000");
+    let _index = cluster
+        .operator()
+        .spawn("exec python3 -m http.server -d /usr/local/src/client/wheels 8000");
     for node in &cluster.nodes {
         node.hide_java_and_python();
     }
@@ -115,7 +117,7 @@ fn an_image_supplies_the_python_for_requirements_and_executors() {
     );
     let call = |options: &str| {
         format!(
-            "/mnt/client/venv/bin/python -c 'from headroom_cluster import *
+            "/usr/local/src/client/venv/bin/python -c 'from headroom_cluster import *
 with Executor(Options(image=\"app\", requirements=\"wanted\", {options})) as it:
     print(it.submit(lambda: __import__(\"numpy\").abs(__import__(\"helper\").VALUE)).result())'"
         )

@@ -79,8 +79,8 @@ fn a_task_with_a_gpu_gets_the_driver_of_its_node() {
     needs!(CCompiler);
     let Some((mut cluster, _registries)) = without_nodes() else { return };
     cluster.nodes[0].shell("root").out(
-        "cc -shared -fPIC -o libnvidia-ml.so.1 /mnt/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile
-         mount -t tmpfs own /run; mkdir /run/cdi /mnt/driver; cd /mnt/driver
+        "cc -shared -fPIC -o libnvidia-ml.so.1 /usr/local/src/tests/gpus/nvml.c; echo export LD_LIBRARY_PATH=/srv > .profile
+         mount -t tmpfs own /run; mkdir /run/cdi /usr/local/src/driver; cd /usr/local/src/driver
          echo driver > libcuda.so.550.54; ln -s libcuda.so.550.54 libcuda.so.1; echo other > libother.so.1
          printf '#!/bin/sh\\necho tool\\n' > nvidia-smi; chmod +x nvidia-smi",
     );
@@ -89,9 +89,9 @@ fn a_task_with_a_gpu_gets_the_driver_of_its_node() {
     let run = "headroom run --gpus 1 --image base sh -c 'cd $LD_LIBRARY_PATH && cat * /usr/lib64/libcuda.so.1 && nvidia-smi'";
     ann.fails(run, "the node has no CDI file");
     let root = cluster.nodes[0].shell("root");
-    root.out("cp /mnt/tests/gpus/cdi.yaml /run/cdi/nvidia.yaml");
+    root.out("cp /usr/local/src/tests/gpus/cdi.yaml /run/cdi/nvidia.yaml");
     assert_eq!(ann.out(run), "driver\ndriver\ndriver\ntool");
     ann.fails("headroom run --image base nvidia-smi", "nvidia-smi");
-    root.out("rm /mnt/driver/libcuda.so.550.54");
+    root.out("rm /usr/local/src/driver/libcuda.so.550.54");
     ann.fails(run, "`nvidia-ctk cdi generate` again");
 }

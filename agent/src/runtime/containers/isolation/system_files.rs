@@ -1,4 +1,4 @@
-//! What tasks see of a node with `isolation = "strict"`.
+//! The system files of a node, which isolated tasks see without a setting.
 
 use super::Isolation;
 use std::{
@@ -12,21 +12,24 @@ pub(super) const SYSTEM_DIRS: [&str; 9] =
 /// Programs that were built from source keep their settings and data there.
 const LOCAL_SETTINGS: [&str; 2] = ["/usr/local/etc", "/usr/local/var"];
 /// What programs need of `/etc` and `/dev`. A final `*` stands for any ending.
-const SYSTEM_FILES: [(&str, &str); 4] = [
+const SYSTEM_FILES: [(&str, &str); 6] = [
     (
         "/etc",
         "ld.so.* alternatives passwd group nsswitch.conf hosts hostname host.conf resolv.conf gai.conf services \
-         protocols localtime timezone locale.alias os-release debian_version redhat-release shells profile \
+         protocols localtime timezone locale.alias os-release debian_version redhat-release lsb-release shells profile \
          bash.bashrc inputrc terminfo mime.types fonts crypto-policies java* python* perl R openmpi* OpenCL \
-         matplotlibrc ImageMagick*",
+         matplotlibrc ImageMagick* libibverbs.d",
     ),
     ("/etc/ssl", "certs cert.pem openssl.cnf"),
     ("/etc/pki", "ca-trust java tls/certs tls/cert.pem tls/openssl.cnf"),
+    // SUSE's certificates, and the programs of NixOS.
+    ("/var/lib", "ca-certificates"),
+    ("/nix", "store"),
     ("/dev", "null zero full random urandom tty nvidia*"),
 ];
 
-/// Adds the node's present directories to the isolation of a strict node. Landlock closes those that appear later.
-pub(super) fn close(isolation: &mut Isolation) {
+/// Hides the node's other directories. Landlock closes those that appear later.
+pub(super) fn hide_others(isolation: &mut Isolation) {
     let Some(readable) = &mut isolation.readable_paths else { return };
     let system = SYSTEM_FILES.iter().flat_map(|(dir, names)| matching(Path::new(dir), names));
     // Slurm's commands in a job are this program.
@@ -46,10 +49,9 @@ pub(super) fn close(isolation: &mut Isolation) {
     isolation.hidden_paths.extend(others.collect::<Vec<_>>());
 }
 
-/// Whether the `present` settings close a path that a task got by the `earlier` ones.
-pub(super) fn shows_less(present: &Isolation, earlier: &Isolation) -> bool {
+/// Whether the `present` settings close a path that is `readable` for a running task.
+pub(super) fn shows_less(present: &Isolation, readable: &[PathBuf]) -> bool {
     let Some(listed) = &present.readable_paths else { return false };
-    let Some(readable) = &earlier.readable_paths else { return true };
     let system = SYSTEM_FILES.iter().flat_map(|(dir, names)| matching(Path::new(dir), names));
     let shown: Vec<_> = system.chain(listed.iter().cloned()).collect();
     // An upgrade can move this program.

@@ -1,0 +1,81 @@
+//! Whose lent tasks a node isolates (docs/concepts/isolation.md).
+
+use crate::config::{Config, IsolationMode};
+
+/// Who has launched a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Launcher {
+    /// A person or token.
+    Confined,
+    /// An ordinary user of the allocator's machine, whose command accepts isolation.
+    User,
+    /// An operator, or a framework on the allocator's machine.
+    Trusted,
+}
+
+impl Launcher {
+    pub(crate) const fn of(is_confined: bool, accepts_isolation: bool) -> Self {
+        match (is_confined, accepts_isolation) {
+            (true, _) => Self::Confined,
+            (false, true) => Self::User,
+            (false, false) => Self::Trusted,
+        }
+    }
+}
+
+/// Each includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    Nobody,
+    OtherPeople,
+    /// Except for this machine's own operator and frameworks, and for `--here`.
+    Everybody,
+    Strict,
+}
+
+impl Scope {
+    pub(crate) const fn of(config: &Config) -> Self {
+        match config.isolation {
+            IsolationMode::Off => Self::Nobody,
+            IsolationMode::Auto if !config.lend_only => Self::OtherPeople,
+            IsolationMode::Auto | IsolationMode::On => Self::Everybody,
+            IsolationMode::Strict => Self::Strict,
+        }
+    }
+
+    pub(super) fn includes(self, launcher: Launcher, has_remote_allocator: bool) -> bool {
+        let narrowest = match (launcher, has_remote_allocator) {
+            (Launcher::Confined, _) | (Launcher::User, true) => Self::OtherPeople,
+            (Launcher::User, false) | (Launcher::Trusted, true) => Self::Everybody,
+            (Launcher::Trusted, false) => Self::Strict,
+        };
+        self >= narrowest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_people_are_isolated_unless_isolation_is_off() {
+        let launchers = [
+            (Launcher::Confined, false),
+            (Launcher::User, true),
+            (Launcher::User, false),
+            (Launcher::Trusted, true),
+            (Launcher::Trusted, false),
+        ];
+        for (settings, isolated) in [
+            ("isolation = 'off'\nlend_only = true", [false; 5]),
+            ("", [true, true, false, false, false]),
+            ("lend_only = true", [true, true, true, true, false]),
+            ("isolation = 'on'", [true, true, true, true, false]),
+            ("isolation = 'strict'", [true; 5]),
+        ] {
+            let scope = Scope::of(&toml::from_str(settings).expect("settings"));
+            let found = launchers.map(|(launcher, is_remote)| scope.includes(launcher, is_remote));
+            assert_eq!(found, isolated, "{settings}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What borrowers and the cluster's operator get of a server that has joined with the README's commands.
+
+use std::path::Path;
+
+use headroom_test_support::needs;
+use headroom_tests::{LONG, ReferenceCluster};
+
+const SCRIPT: &str = "/usr/local/src/security/owner_secrets.py";
+/// Whether the kernel has Landlock ABI 6, of Linux 6.12. 444 is `landlock_create_ruleset`.
+const CLOSES_ABSTRACT_SOCKETS: &str =
+    "python3 -c 'import ctypes, sys; sys.exit(ctypes.CDLL(None).syscall(444, None, None, 1) < 6)'";
+
+#[test]
+fn no_task_reads_any_of_thirty_secrets_of_the_owner() {
+    needs!(Python);
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("security");
+    let installed = [(&*scripts, "/usr/local/src/security")];
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&installed) else { return };
+    let address = cluster.nodes[0].address;
+    let owner = cluster.nodes[0].shell("root");
+    owner.out(
+        "for dir in /opt /var/log /var/lib /var/backups /var/spool /var/cache /dev/shm /run /media /boot \
+            /etc/opt /etc/default /etc/apt /usr/local/etc; do mount -t tmpfs -o mode=755 own $dir; done",
+    );
+    let mut service = owner.spawn(&format!("exec python3 {SCRIPT} serve {address}"));
+    service.wait_for_output("serving", LONG);
+    cluster.join(0, "");
+
+    let read = format!("python3 {SCRIPT} read {address}");
+    let of_local_user = cluster.nodes[0].shell("bob").out(&read);
+    assert_eq!(of_local_user.lines().count(), 31, "a login reads all: {of_local_user}");
+    let has_landlock = cluster.nodes[0].shell("bob").run(CLOSES_ABSTRACT_SOCKETS).code == 0;
+    let expected = if has_landlock { "tried 30" } else { "abstract\ntried 30" };
+    let (ann, operator) = (cluster.laptop.shell("ann"), cluster.operator());
+    for (who, shell, line) in [
+        ("a borrower's task", ann, format!("headroom run {read}")),
+        (
+            "a borrower's exec",
+            ann,
+            format!("headroom run -d -n shell sleep 600 >&2; headroom exec shell {read}"),
+        ),
+        (
+            "a borrower's Slurm job",
+            cluster.login.shell("ann"),
+            format!("mkdir project; cd project; srun {read}"),
+        ),
+        ("the operator's task", operator, format!("headroom run --user nobody {read}")),
+        ("the operator as a user", operator, format!("headroom run --user bob {read}")),
+    ] {
+        let found = shell.out(&line);
+        println!("{who} reads {} of 30", found.lines().count() - 1);
+        assert_eq!(found, expected, "{who}");
+    }
+    ann.fails("headroom run --uri file:///srv/shop/.env true", "/srv is hidden");
+    ann.fails("headroom run cat /opt/app/settings.yml", "`readable_paths = [\"/opt/app\"]`");
+    let connect = "headroom run bash -c ': < /dev/tcp/127.0.0.1/7001'";
+    ann.fails(connect, "`allowed_host_ports = [7001]`");
+    let doctor = "headroom doctor --agent-config agent.toml --state-dir state";
+    let findings = cluster.nodes[0].shell("root").run(doctor).out;
+    assert!(findings.contains("do not see /opt/app,"), "{findings}");
+
+    cluster.join(0, "readable_paths = ['/opt/app']\nallowed_host_ports = [7001]");
+    let opened =
+        cluster.laptop.shell("ann").out(&format!("headroom run {read} | grep -v abstract"));
+    assert_eq!(opened, "/opt/app/settings.yml\ntcp:7001\ntried 30");
+}
+
+#[test]
+fn a_slurm_job_does_not_run_without_its_hidden_environment() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.join(0, "");
+    cluster.login.shell("root").out("mkdir /mnt/conda");
+    let submit = "mkdir -p project; cd project; CONDA_PREFIX=/mnt/conda srun ls -d /mnt/conda";
+    cluster.login.shell("ann").fails(submit, "`readable_paths = [\"/mnt/conda\"]`");
+    cluster.join(0, "readable_paths = ['/mnt/conda']");
+    assert_eq!(cluster.login.shell("ann").out(submit), "/mnt/conda");
+}
+
+#[test]
+fn a_node_without_the_network_filter_does_not_lend() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.nodes[0].shell("root").out("mount -t tmpfs none /sys/kernel/btf");
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
+    ann.out("headroom run --queue -n first true");
+    cluster.operator().until(
+        "headroom why node1 | grep 'cannot isolate lent tasks.*BTF' || headroom wait --timeout 1s ann/first",
+    );
+    assert_eq!(ann.out("headroom job list | grep -c 'first.*queued' || true"), "1");
+    cluster.join(0, "isolation = 'off'");
+    cluster.laptop.shell("ann").out("headroom wait first");
+}
+
+#[test]
+fn a_node_with_guaranteed_tasks_isolates_the_lent_tasks_of_other_people() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.nodes[0].shell("root").out("echo secret > /srv/file");
+    cluster.join_with_guarantees(0, "");
+    let ann = cluster.laptop.shell("ann");
+    ann.fails("headroom run --revocable cat /srv/file", "/srv is hidden");
+    assert_eq!(ann.out("headroom run cat /srv/file"), "secret");
+    assert_eq!(cluster.operator().out("headroom run --revocable cat /srv/file"), "secret");
+}
+
+#[test]
+#[ignore = "cargo xtask test upgrade"]
+fn earlier_agent_leaves_running_jobs_that_finish_after_the_upgrade() {
+    const BINARY: &str = "/usr/local/sbin/headroom";
+    let earlier = std::env::var_os("HEADROOM_EARLIER_PROGRAM").expect("the suite sets it");
+    let installed = [(Path::new(&earlier), BINARY)];
+    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
+    cluster.nodes[0].shell("root").out("mkdir /mnt/data; echo 7 > /mnt/data/in");
+    cluster.join(0, "");
+    let task = "sh -c 'until [ -e /mnt/go ]; do sleep 0.1; done; cat /mnt/data/in > out'";
+    let start = format!("headroom run --revocable -d -c 0.1 -n old -o out {task}");
+    cluster.laptop.shell("ann").out(&start);
+    cluster.operator().out(&start);
+    for machine in [&cluster.allocator, &cluster.laptop, &cluster.nodes[0]] {
+        machine.shell("root").out(&format!("umount --lazy {BINARY}"));
+    }
+    cluster.start_allocator();
+    cluster.join(0, "");
+    let ann = cluster.laptop.shell("ann");
+    ann.fails("headroom run cat /mnt/data/in", "`readable_paths = [\"/mnt/data\"]`");
+    let owner = cluster.nodes[0].shell("root");
+    let findings = owner.run("headroom doctor --agent-config agent.toml --state-dir state").out;
+    assert!(
+        findings.contains("/mnt, ") && findings.contains("closed to tasks: root"),
+        "{findings}"
+    );
+    owner.out("touch /mnt/go");
+    for shell in [ann, cluster.operator()] {
+        assert_eq!(
+            shell.out("headroom wait old >&2; headroom job fetch old >&2; cat old/out"),
+            "7"
+        );
+    }
+}
