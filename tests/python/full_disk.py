@@ -1,4 +1,4 @@
-"""Calls that need space on their node's disk, which the test fills before it creates `/mnt/go`."""
+"""Calls that need space on their node's disk, which the test fills before it creates `/usr/local/src/go`."""
 
 import os
 import socket
@@ -11,7 +11,7 @@ SIZE_BYTES = 3_000_000
 
 
 def wait_for_test() -> None:
-    while not os.path.exists("/mnt/go"):
+    while not os.path.exists("/usr/local/src/go"):
         time.sleep(0.1)
 
 

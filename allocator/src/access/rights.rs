@@ -246,10 +246,11 @@ impl Rights {
         Ok(self.session())
     }
 
-    /// Enters into a framework's description who has made it.
+    /// Enters into a framework's description who has made it, and what follows from that.
     fn sign(&self, info: &mut FrameworkInfo) {
         self.proved_name().clone_into(&mut info.principal);
         info.parent_job = self.principal.scope().map(|scope| scope.job);
+        info.only_revocable |= self.is_lent_job();
     }
 
     /// Only the other allocators of the cluster may list the store.

@@ -37,12 +37,18 @@ function Head({ live, path }: { live: Live; path: string }): JSX.Element {
       <span class={`stream ${state}`}>{live.broken ? "not connected" : live.cluster ? "live" : "connecting"}</span>
       {live.reader && <span class="who">{live.reader.who}</span>}
       {live.reader?.may_sign_out && (
-        <form method="post" action="/sign-out">
-          <button type="submit">Sign out</button>
-        </form>
+        <button type="button" onClick={signOut}>
+          Sign out
+        </button>
       )}
     </header>
   );
+}
+
+/** The allocator closes the session's connections, so the answer may get lost. The next page says how it went. */
+function signOut(): void {
+  const showOutcome = (): void => location.assign("/sign-out");
+  fetch("/sign-out", { method: "POST" }).then(showOutcome, showOutcome);
 }
 
 function Notices({ live }: { live: Live }): JSX.Element {

@@ -61,7 +61,7 @@ fn a_command_runs_in_its_image_and_passes_its_output_and_code_on() {
                 echo kept > $MESOS_SANDBOX/file; exit 7";
     let done = cluster.run(&["--docker", IMAGE, "--env", "A=b", "--", "sh", "-c", line]);
     assert_eq!(done.code, 7, "{done:?}");
-    assert_eq!(done.out, "out\nin the image\nb /usr/local/src/mesos/sandbox\n", "{done:?}");
+    assert_eq!(done.out, "out\nin the image\nb /mnt/mesos/sandbox\n", "{done:?}");
     assert!(done.err.contains("err"), "{done:?}");
     let kept = cluster.sandbox_file("file").expect("what it wrote into its sandbox");
     assert_eq!(fs::read_to_string(kept).expect("readable"), "kept\n");

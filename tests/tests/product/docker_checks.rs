@@ -150,7 +150,7 @@ async fn a_signal_for_the_program_reaches_its_container() {
 fn a_container_is_warned_of_its_time_limit_and_goes_on_from_its_checkpoint() {
     let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
     let cluster = Cluster::up(&docker.settings(Settings::quick()));
-    let script = "cd /usr/local/src/mesos/sandbox/state; trap 'echo saved > n; exit 85' USR1; [ ! -e n ] || exec cat n; sleep 600 & wait";
+    let script = "cd /mnt/mesos/sandbox/state; trap 'echo saved > n; exit 85' USR1; [ ! -e n ] || exec cat n; sleep 600 & wait";
     let flags =
         ["--checkpoint", "state", "--max-time", "10m", "--signal", "USR1@590", "--docker", IMAGE];
     let done = cluster.run(&[&flags[..], &["--", "sh", "-c", script]].concat());

@@ -69,6 +69,8 @@ fn credentials_keep_others_out_and_stay_secret() {
     let file = ensemble.workspace.write("registry", &with("headroom:sesame"));
     let by_file = format!("file://{}", file.display());
     ensemble.lead(&by_file);
+    // The cluster's key opens the records too.
+    fs::remove_file(ensemble.workspace.state().join("cluster.key")).expect("a key");
     for wrong in [&with("headroom:simsim"), &url] {
         let error = ensemble.refused(wrong);
         assert!(error.contains("not authorized") && error.contains("credentials"), "{error}");

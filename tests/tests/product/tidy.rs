@@ -45,8 +45,9 @@ const PURE_CRATES: [&str; 4] =
     ["crates/agent-core", "crates/allocator-core", "crates/jobs", "crates/zookeeper"];
 /// All other crates that these four may use: neither tokio, nor sockets, files or clocks. `jiff` reads the
 /// system's time zones.
-const PURE: [&str; 11] = [
+const PURE: [&str; 12] = [
     "base64",
+    "crc32fast",
     "croner",
     "humantime",
     "jiff",

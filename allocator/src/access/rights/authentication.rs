@@ -9,10 +9,11 @@ use axum::http::HeaderMap;
 use headroom_allocator_core::{
     access::{ALL, Access, Grant, Holder},
     acls::Acls,
-    authorize::{Denied, Named, Principal},
+    authorize::{Denied, Named, Principal, User},
 };
-use headroom_server::connections::Peer;
+use headroom_server::{connections::Peer, users};
 use std::sync::Arc;
+use tokio::task::spawn_blocking;
 
 /// A caller.
 pub(super) struct Recognised {
@@ -140,6 +141,14 @@ pub(super) fn by_name(name: &str, access: &Access, rules: &Rules) -> Option<Name
     }
     let grant = access.grants.get(name)?.clone();
     Some(Named { name: name.to_owned(), grant, acls: None, scope: None })
+}
+
+/// A user who was deleted gets the number that no account can have.
+pub(super) async fn local_user(name: &str) -> User {
+    let (name, wanted) = (name.to_owned(), name.to_owned());
+    // The database of users may be slow.
+    let uid = spawn_blocking(move || users::uid_of(&wanted)).await.ok().flatten();
+    User { uid: uid.unwrap_or(u32::MAX), name, ..User::default() }
 }
 
 /// On an open cluster, Mesos' rules have a say about callers without a principal.

@@ -3,13 +3,12 @@
 
 use super::{
     Rights, Settings,
-    authentication::{by_name, complete},
+    authentication::{by_name, complete, local_user},
     job_credentials::{narrow, scope_of},
 };
 use headroom_allocator_core::authorize::{JobScope, Named, Principal, User};
-use headroom_server::{callers::Confinement, users};
+use headroom_server::callers::Confinement;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 impl Settings {
     /// Who launched a confined task. Without a name: nobody who has rights now.
@@ -20,9 +19,11 @@ impl Settings {
             Confinement::Of(id) => {
                 let found = self.driver.peek_jobs(move |state, jobs| {
                     let info = &state.frameworks.get(&id)?.info;
+                    let is_lent = info.only_revocable;
                     let of_parent =
-                        info.parent_job.map(|job| JobScope { job, framework: Some(id) });
-                    let scope = jobs.engine.of_framework(id).map_or(of_parent, scope_of);
+                        info.parent_job.map(|job| JobScope { job, framework: Some(id), is_lent });
+                    let own = jobs.engine.of_framework(id);
+                    let scope = own.map_or(of_parent, |job| scope_of(state, job));
                     Some((info.principal.clone(), scope))
                 });
                 found.await.ok().flatten()
@@ -72,12 +73,4 @@ impl Settings {
             settings: Arc::clone(self),
         })
     }
-}
-
-/// A user who was deleted gets the number that no account can have.
-pub(super) async fn local_user(name: &str) -> User {
-    let (name, wanted) = (name.to_owned(), name.to_owned());
-    // The database of users may be slow.
-    let uid = spawn_blocking(move || users::uid_of(&wanted)).await.ok().flatten();
-    User { uid: uid.unwrap_or(u32::MAX), name, ..User::default() }
 }

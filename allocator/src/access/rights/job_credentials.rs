@@ -5,15 +5,15 @@
 
 use super::{
     Rights, RightsError, Settings,
-    authentication::{Recognised, by_name, complete},
+    authentication::{Recognised, by_name, complete, local_user},
     credentials::presented,
-    delegated::local_user,
     own_user,
 };
 use axum::http::HeaderMap;
 use headroom_allocator_core::{
     access::{ALL, Grant},
     authorize::{JobScope, Lineage, Named, Principal, User},
+    machine::State,
 };
 use headroom_jobs::{job::Job, spec::Kind};
 use headroom_server::connections::Peer;
@@ -38,11 +38,14 @@ impl KeysInUse {
 }
 
 /// `None`: its tasks open all jobs of their owner. Those of a service do, unless a job has submitted that.
-pub(super) fn scope_of(job: &Job) -> Option<JobScope> {
+pub(super) fn scope_of(state: &State, job: &Job) -> Option<JobScope> {
     let summary = job.summary();
     let is_service = matches!(summary.kind, Kind::Service | Kind::Compose);
     let is_open = summary.opens_all_jobs || is_service && summary.parent_job.is_none();
-    (!is_open).then(|| JobScope { job: job.number(), framework: job.lineage().framework })
+    let framework = job.lineage().framework;
+    let info = framework.and_then(|id| state.frameworks.get(&id)).map(|known| &known.info);
+    let is_lent = info.is_none_or(|info| info.only_revocable);
+    (!is_open).then(|| JobScope { job: job.number(), framework, is_lent })
 }
 
 /// What a job that runs as `user` may do, of what its owner may.
@@ -57,6 +60,11 @@ pub(super) fn narrow(owner: Grant, user: String) -> Grant {
 }
 
 impl Rights {
+    /// Whether the caller is a job that can start only lent tasks.
+    pub(crate) fn is_lent_job(&self) -> bool {
+        self.principal.scope().is_some_and(|scope| scope.is_lent)
+    }
+
     /// That of a job, if the caller's rights depend on it.
     pub(crate) async fn lineage_of(&self, number: u64) -> Result<Lineage, RightsError> {
         if self.principal.scope().is_none() {
@@ -84,8 +92,9 @@ impl Settings {
         };
         let fingerprint = peer.caller().key().or(sent.as_deref())?;
         let wanted = fingerprint.to_owned();
-        let job = self.driver.peek_jobs(move |_, jobs| {
-            jobs.proved_by(&wanted).map(|job| (job.number(), job.summary().clone(), scope_of(job)))
+        let job = self.driver.peek_jobs(move |state, jobs| {
+            let job = jobs.proved_by(&wanted)?;
+            Some((job.number(), job.summary().clone(), scope_of(state, job)))
         });
         let (number, job, scope) = job.await.ok()??;
         let user = User { is_task: true, scope, ..local_user(&job.user).await };

@@ -86,7 +86,7 @@ pub(crate) async fn admit(
         job.inputs()
             .try_for_each(|uri| rights.check_file(uri))
             .map_err(|denied| Status::permission_denied(denied.to_string()))?;
-        check_within_parent(driver, rights, job).await?;
+        check_within_parent(driver, rights, job, described.only_revocable).await?;
         secrets::remove_plain_copies(job);
         check_sources(driver, &viewer, job).await?;
         resolve_dependencies(driver, (rights, &viewer), job).await?;
@@ -104,10 +104,15 @@ async fn check_within_parent(
     driver: &Driver,
     rights: &Rights,
     job: &v1::Job,
+    is_lent: bool,
 ) -> Result<(), Status> {
     let Some(scope) = rights.principal.scope() else { return Ok(()) };
     let refuse =
         |thing| Status::permission_denied(Denied::OutOfScope { job: scope.job, thing }.to_string());
+    if scope.is_lent && !is_lent && !job.tasks.is_empty() {
+        let denied = Denied::GuaranteedChild { job: scope.job };
+        return Err(Status::permission_denied(denied.to_string()));
+    }
     if job.opens_all_jobs {
         return Err(refuse("all of them".to_owned()));
     }

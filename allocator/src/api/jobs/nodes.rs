@@ -118,14 +118,14 @@ impl JobService {
             nodes,
             user,
             role,
-            is_lent_default,
+            is_lent_default: is_lent_default || rights.is_lent_job(),
             reserves_numbers: true,
             has_gang_layouts: true,
             grows_lent_tasks: true,
             has_pools: true,
             slurm_aliases: Some(self.slurm_aliases.clone()),
             lost_hostnames,
-            only_lends,
+            only_lends: only_lends || rights.is_lent_job(),
             max_time_ms: max_time.map(|(time, _)| millis(time)),
         })
     }

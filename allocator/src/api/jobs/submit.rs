@@ -174,7 +174,7 @@ impl JobService {
             request;
         if !only_guaranteed
             && let Some(info) = specification.as_mut().filter(|info| may_default_to_lent(info))
-            && self.only_lends().await?
+            && (rights.is_lent_job() || self.only_lends().await?)
         {
             info.accepts_revocable = true;
             info.only_revocable = true;

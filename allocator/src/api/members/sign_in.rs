@@ -40,7 +40,7 @@ pub(crate) fn routes(driver: Driver, authority: &Authority) -> Router {
     Router::new()
         .route("/sign-in/{secret}", page)
         .route("/v1/authority", get(async move || Json(json!({ "pem": pem }))))
-        .route("/sign-out", post(sign_out))
+        .route("/sign-out", get(show_sign_out).post(sign_out))
         .route("/v1/sign-in", post(sign_in_client))
         .with_state(driver)
 }
@@ -102,6 +102,14 @@ async fn sign_out(State(driver): State<Driver>, headers: HeaderMap) -> Response 
             }
         }
         info!(target: AUDIT, "somebody has signed a browser out");
+    }
+    StatusCode::NO_CONTENT.into_response()
+}
+
+async fn show_sign_out(State(driver): State<Driver>, headers: HeaderMap) -> Response {
+    if session(&driver, &headers).is_some() {
+        let text = "This browser is still signed in.";
+        return page(text, r#"<a href="/">Go back, and try again</a>"#).into_response();
     }
     let cookie = format!("{COOKIE}=; Path=/; Max-Age=0; HttpOnly; SameSite=Lax; Secure");
     let text = "This browser is signed out. A new invitation signs it in again.";

@@ -234,6 +234,15 @@ pub struct Joining {
 }
 
 impl Access {
+    /// In the order of their names.
+    pub fn secrets_of<'a>(
+        &'a self,
+        owner: &'a str,
+    ) -> impl Iterator<Item = (&'a SecretId, &'a SealedSecret)> {
+        let first = SecretId { owner: owner.to_owned(), name: String::new() };
+        self.secrets.range(first..).take_while(move |(id, _)| id.owner == owner)
+    }
+
     /// What a fingerprint proves now. The key of a gone agent still proves who has to be dismissed.
     #[must_use]
     pub fn find(&self, fingerprint: &str, now_s: u64) -> Option<&Credential> {

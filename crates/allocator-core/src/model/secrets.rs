@@ -1,6 +1,5 @@
 //! The named secrets of users, which the core stores in encrypted form.
 
-use crate::model::access::Access;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -53,17 +52,6 @@ impl SecretId {
     #[must_use]
     pub fn owner_of(principal: &str, user: &str) -> String {
         if principal.is_empty() { format!("user:{user}") } else { principal.to_owned() }
-    }
-}
-
-impl Access {
-    /// In the order of their names.
-    pub fn secrets_of<'a>(
-        &'a self,
-        owner: &'a str,
-    ) -> impl Iterator<Item = (&'a SecretId, &'a SealedSecret)> {
-        let first = SecretId { owner: owner.to_owned(), name: String::new() };
-        self.secrets.range(first..).take_while(move |(id, _)| id.owner == owner)
     }
 }
 

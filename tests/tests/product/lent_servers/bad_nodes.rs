@@ -3,13 +3,14 @@
 use headroom_tests::ReferenceCluster;
 
 #[test]
-fn no_task_fails_for_a_node_that_lacks_its_user() {
+fn no_task_fails_for_a_node_that_cannot_start_it() {
     let Some(cluster) = ReferenceCluster::start() else { return };
-    // Only this machine sees the mount.
-    cluster.nodes[0]
-        .shell("root")
-        .out("grep -v ^ann: /etc/passwd > passwd; mount --bind passwd /etc/passwd");
+    // Ann has no account there, and then another one gets her number. Only this machine sees the mount.
+    let owner = cluster.nodes[0].shell("root");
+    owner.out("grep -v ^ann: /etc/passwd > passwd; mount --bind passwd /etc/passwd");
     let ann = cluster.laptop.shell("ann");
+    let uid = ann.out("headroom run --constraint @hostname=node1 id -u");
+    owner.out(&format!("echo other:x:{uid}:100::/:/bin/sh >> passwd"));
     // Four tasks fit on a node.
     let cpus =
         std::env::var_os("HEADROOM_TEST_DEFAULT_NODES").map_or(cluster.claimed_cpus / 5, |_| 1);

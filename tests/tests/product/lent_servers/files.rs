@@ -221,7 +221,8 @@ fn a_docker_container_is_saved_while_it_writes() {
     let Some(docker) = can_run().then(|| Docker::start(&[])).flatten() else { return };
     let cluster = Cluster::up(&docker.settings(Settings::quick()));
     // Its log is too long to be copied between two writes.
-    let script = "(head -c 20000000 /dev/zero; while :; do echo; done) > /usr/local/src/mesos/sandbox/state/log";
+    let script =
+        "(head -c 20000000 /dev/zero; while :; do echo; done) > /mnt/mesos/sandbox/state/log";
     let flags = "run --queue -n boxed --checkpoint state --checkpoint-interval 1s --docker";
     cluster
         .expect_success(&Vec::from_iter(flags.split(' ').chain([IMAGE, "--", "sh", "-c", script])));

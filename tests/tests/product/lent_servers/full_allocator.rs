@@ -14,7 +14,7 @@ fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
     ann.out("headroom run --array 1-3 --max-running 1 -n unwanted sleep 1h");
     bob.out(
         "headroom run --array 1-2 --max-running 1 -n wanted -o out sh -c '
-        echo ready; until [ -e /mnt/go ]; do sleep 0.2; done; echo $HEADROOM_INDEX > out'",
+        echo ready; until [ -e /usr/local/src/go ]; do sleep 0.2; done; echo $HEADROOM_INDEX > out'",
     );
     bob.until("headroom logs wanted-1 | grep ready");
 
@@ -23,7 +23,7 @@ fn owners_stay_known_and_can_cancel_and_jobs_go_on_when_space_returns() {
     let make_read_only =
         || ann.fails("seq -f %0100g 70000 | headroom run --each-line - echo", "is full");
     make_read_only();
-    cluster.base.login.shell("root").out("touch /mnt/go");
+    cluster.base.login.shell("root").out("touch /usr/local/src/go");
     bob.until("headroom why wanted-2 | grep 'starts no task.*/srv/state is full'");
     bob.out("headroom queue | grep 'starts no task.*/srv/state is full'");
     let users = |command: &str| {

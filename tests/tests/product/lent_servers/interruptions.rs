@@ -226,14 +226,14 @@ fn an_owners_pause_fails_neither_a_task_nor_its_gang() {
     ann.out(&format!(
         "headroom run --queue -n timed --constraint @hostname=node2 sh -c '{waits} timeout 15 sleep 600'
         headroom gang -n 2 --per-node 1 --queue --name ranks sh -c '{waits} {{ [ $(hostname) = node1 ] || sleep 600; timeout 15 sleep 600; }}'
-        headroom gang -n 2 --per-node 1 --queue --name hasty sh -c '{waits} {{ until [ -e /mnt/gives-up ]; do sleep 0.1; done; false; }}'"
+        headroom gang -n 2 --per-node 1 --queue --name hasty sh -c '{waits} {{ until [ -e /usr/local/src/gives-up ]; do sleep 0.1; done; false; }}'"
     ));
     ann.until(
         "headroom logs timed | grep ready; [ $({ headroom job logs ranks; headroom job logs hasty; } | grep -c ready) = 4 ]",
     );
     cluster.nodes[1].shell("root").out("headroom lending pause --for 20s --local=/srv/state");
     // This rank gives up on its peer before a pause would excuse a single task.
-    cluster.nodes[0].shell("root").out("sleep 3; touch /mnt/gives-up");
+    cluster.nodes[0].shell("root").out("sleep 3; touch /usr/local/src/gives-up");
     ann.out("headroom wait timed ranks hasty");
     assert_eq!(causes(ann, "timed")[0], "paused");
 }

@@ -13,13 +13,13 @@ fn it_does_not_count_after_a_later_attempt_was_interrupted() {
     operator.out("headroom lending off --node node2");
     ann.out(
         "headroom run --queue -n job -o out bash -c '
-        if [ ! -e /mnt/go ]; then echo ready; until [ -e /mnt/go ]; do sleep 0.2; done; echo first > out
+        if [ ! -e /usr/local/src/go ]; then echo ready; until [ -e /usr/local/src/go ]; do sleep 0.2; done; echo first > out
         elif [ $HOSTNAME = node2 ]; then echo second; sleep 600
         else echo third > out; fi'",
     );
     ann.until("headroom logs job | grep ready");
     cluster.kill_daemon(Host::Node(0));
-    cluster.base.login.shell("root").out("touch /mnt/go");
+    cluster.base.login.shell("root").out("touch /usr/local/src/go");
     operator.out("headroom lending on --node node2");
     ann.until("headroom logs job | grep second");
     operator.out("headroom lending off --node node2");

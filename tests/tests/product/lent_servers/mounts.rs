@@ -8,8 +8,7 @@ fn follows_the_node(propagation: &str) {
         "mount --make-r{propagation} /
         for name in plain hidden/inner secret scratch; do mkdir -p $name; mount -t tmpfs volume-${{name#*/}} $name; done"
     );
-    let settings =
-        "hidden_paths = ['/srv/hidden', '/srv/secret']\nwritable_paths = ['/srv/scratch']";
+    let settings = "readable_paths = ['/srv']\nhidden_paths = ['/srv/hidden', '/srv/secret']\nwritable_paths = ['/srv/scratch']";
     let Some(cluster) = with_one_node(&volumes, settings) else { return };
     let root = cluster.nodes[0].shell("root");
     let ann = cluster.laptop.shell("ann");

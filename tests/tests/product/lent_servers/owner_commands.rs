@@ -15,11 +15,11 @@ fn the_owner_sees_and_stops_tasks_without_the_allocator_and_without_the_agent() 
     ann.out(&format!(
         "headroom run --queue -c 0.1 -n ticker {TICKS}; headroom run --queue -c 0.1 -n other sleep 600"
     ));
-    ann.out("headroom run true 'one\nINFO forged'; headroom run -n few --array 1-40%1 true; headroom wait few");
+    ann.out("! headroom run 'one\nINFO forged'; headroom run -n few --array 1-40%1 true; headroom wait few");
     cluster.nodes[0].shell("root").until("headroom ps -q | sort | xargs | grep -x 'other ticker'");
     cluster.kill_allocator();
     let root = cluster.nodes[0].shell("root");
-    root.out("grep 'started the task.*person=\"ann\" account=\"ann\" command=.*one.nINFO forged' agent.log; ! grep '^INFO forged' agent.log");
+    root.out("grep 'started the task.*person=\"ann\" account=\"ann\" program=.*one.nINFO forged' agent.log; ! grep '^INFO forged' agent.log");
     assert_eq!(root.out("grep -c 'started the task.*task=\"few' agent.log"), "40");
     root.until("headroom status | grep 'node1, which cannot reach'");
     root.out("headroom ps | grep 'ticker *lent *ann *ann .*while sleep'; headroom owners; headroom lending | grep '2 lent'");
@@ -105,7 +105,7 @@ fn a_reload_applies_valid_settings_and_evicts_who_is_excluded() {
     cluster.laptop.shell("ann").until("headroom inspect of-ann | grep 'no longer allow it'");
     cluster.laptop.shell("bob").out("headroom run true");
     assert_eq!(root.out("grep -c 'started the task.*of-bob' agent.log"), "1");
-    reload(&cluster, "hidden_paths = [\"/mnt\"]");
+    reload(&cluster, "hidden_paths = [\"/usr/local/src\"]");
     cluster.laptop.shell("bob").until("headroom inspect of-bob | grep 'no longer allow it'");
 }
 

@@ -120,7 +120,7 @@ const SLOW_MAP: &str = "
 import os, time, headroom_cluster
 def wait(number):
     print('waits', number)
-    while not os.path.exists('/mnt/go'): time.sleep(0.1)
+    while not os.path.exists('/usr/local/src/go'): time.sleep(0.1)
     return bytes(number * 100_000)
 with headroom_cluster.Executor(2, name='slow') as executor:
     print('sizes', *map(len, executor.map(wait, range(4))))
@@ -145,7 +145,7 @@ fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
     // Another leader would not have it.
     cluster.operator().out("rm /srv/state/calls/1-*");
     cluster.start_allocator();
-    cluster.nodes[0].shell("root").out("touch /mnt/go");
+    cluster.nodes[0].shell("root").out("touch /usr/local/src/go");
     let done = map.done_within(LONG);
     assert!(done.out.contains("sizes 0 100000 200000 300000"), "{done:?}");
     cluster.operator().out("headroom wait 1");
@@ -170,7 +170,7 @@ fn a_call_moves_away_from_a_node_whose_disk_is_full() {
     cluster.join(1, "");
     cluster.nodes[0].shell("root").out(
         "free_kib=$(df --output=avail /srv/state | tail -1); fallocate -l $((free_kib - 100))K /srv/state/filler
-         touch /mnt/go",
+         touch /usr/local/src/go",
     );
     let done = calls.done_within(LONG);
     assert!(done.out.contains("sizes 3000000 3000000 3000000\non node2 node2 node2"), "{done:?}");
@@ -184,7 +184,7 @@ fn a_call_runs_again_if_the_store_loses_its_argument_or_its_result() {
     let program = "import os, time, headroom_cluster
 def produce():
     print('waits')
-    while not os.path.exists('/mnt/go'): time.sleep(0.1)
+    while not os.path.exists('/usr/local/src/go'): time.sleep(0.1)
     return bytes(7_000_000)
 with headroom_cluster.Executor(1) as executor:
     futures = executor.submit(produce), executor.submit(len, bytes(5_000_000))
@@ -199,7 +199,7 @@ with headroom_cluster.Executor(1) as executor:
     operator.until("test $(cat /srv/state/calls/* | grep -c submit) = 2");
     calls.signal(Signal::SIGSTOP);
     operator.out(remove_large);
-    cluster.nodes[0].shell("root").out("touch /mnt/go");
+    cluster.nodes[0].shell("root").out("touch /usr/local/src/go");
     operator.until("test $(cat /srv/state/calls/* | grep -c finish) = 2");
     operator.out(remove_large);
     calls.signal(Signal::SIGCONT);

@@ -27,9 +27,9 @@ fn invitations_and_tokens_keep_the_rights_of_their_name() {
     says("token create ci --viewer", "ci may: see all (before: roles ci)");
     says("invite --person ci", "ci may: see all (unchanged)");
     refused(&run("token create user:ann --operator"), "a user of the allocator's machine");
-    says("invite --person new", "Their tasks run as new on the nodes");
+    says("invite --person new", "Their tasks run as new, with access");
     refused(&run("invite --person root"), "root is a system account");
-    says("invite --person root --user root", "root may: users root");
+    says("invite --person root --user root", "root may: see all; roles *; users root");
     refused(&run("invite --operator"), "add --person");
 
     let members = ok(run("members --json")).json();
@@ -67,7 +67,7 @@ fn closing_names_all_credentials_and_a_restore_does_not_undo_it() {
     hosts.kill(allocator);
     let restored =
         ok(hosts.headroom(0, &["registry", "restore", &backup, &state, "--replace"])).out;
-    assert!(restored.contains("stays closed") && restored.contains("token unknown"), "{restored}");
+    assert!(restored.contains("stays closed") && !restored.contains("token unknown"), "{restored}");
     let _allocator = start_allocator(&hosts, &[]);
     refused(&abroad(&["members"]), "lets in only whom it knows");
     hosts.wait_for_long_task(0);

@@ -128,7 +128,9 @@ fn a_lent_task_from_elsewhere_is_isolated_and_a_local_one_is_not() {
     for dir in [node, &node.join("shared")] {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o777)).expect("permissions");
     }
-    let paths = format!("hidden_paths = ['{at}/app.env']\nwritable_paths = ['{at}/shared']\n");
+    let paths = format!(
+        "readable_paths = ['{at}']\nhidden_paths = ['{at}/app.env']\nwritable_paths = ['{at}/shared']\n"
+    );
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
     let [service, proxy] = listeners.each_ref().map(|it| it.local_addr().expect("bound").port());
     let ports = format!("allowed_host_ports = [{proxy}]\n");

@@ -78,7 +78,9 @@ fn a_task_has_no_more_rights_than_its_launcher() {
     assert!(done.out.contains("NoNewPrivs:\t1") && done.out.contains("Seccomp:\t2"), "{done:?}");
     let listed = machine.sparks_task_calls(&["ps"]);
     assert!(listed.out.contains(" eng ") && !listed.out.contains("victim"), "{listed:?}");
-    assert_refused(&machine.sparks_task_calls(&["kill", "victim"]), "than its launcher");
+    assert_refused(&machine.sparks_task_calls(&["kill", "victim"]), "can open only itself");
+    let kill = [&["--manage-jobs", "--"], &machine.in_task(&["kill", "victim"])[..]].concat();
+    assert_refused(&machine.spark_runs(&kill), "than its launcher");
 
     let done = machine.spark_runs(&["-d", "--name", "left", "--", "sleep", "1000"]);
     assert_eq!(done.code, 0, "{done:?}");

@@ -34,7 +34,7 @@ fn a_token_opens_only_its_job_and_the_jobs_that_it_submits() {
         "logs other",
         "logs old",
         "processes other",
-        "job fetch old",
+        "job fetch old -o out",
         "job delete old",
         "job retry old",
         "job pause other",
@@ -68,4 +68,22 @@ fn a_token_opens_only_its_job_and_the_jobs_that_it_submits() {
 
     let manager = "headroom run --manage-jobs headroom logs old";
     assert_eq!(cluster.laptop.shell("ann").out(manager), "classified");
+}
+
+#[test]
+fn a_lent_job_starts_no_task_that_would_read_its_users_files() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.join(0, "");
+    cluster.laptop.shell("ann").out("headroom run -d -c 0.1 -n stolen sleep 601");
+    cluster.nodes[1].shell("ann").out("echo private > diary");
+    cluster.join_with_guarantees(1, "");
+    let read = "headroom run --constraint @hostname=node2 cat /home/ann/diary";
+    assert_eq!(cluster.laptop.shell("ann").out(read), "private");
+
+    steal_token(&cluster, 601);
+    let thief = cluster.nodes[0].shell("root");
+    thief.fails(&as_job(read), "/home is hidden");
+    thief.fails(&as_job(&format!("HEADROOM_REVOCABLE=0 {read}")), "can submit only lent jobs");
+    let by_manager = format!("headroom run --revocable --manage-jobs {read}");
+    assert_eq!(cluster.laptop.shell("ann").out(&by_manager), "private");
 }

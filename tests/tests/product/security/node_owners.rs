@@ -86,7 +86,7 @@ fn a_node_without_the_network_filter_does_not_lend() {
     cluster.operator().until(
         "headroom why node1 | grep 'cannot isolate lent tasks.*BTF' || headroom wait --timeout 1s ann/first",
     );
-    assert_eq!(ann.out("headroom job list | grep -c 'first.*queued' || true"), "1");
+    assert_eq!(ann.out("headroom job list | grep -c 'first.*waiting' || true"), "1");
     cluster.join(0, "isolation = 'off'");
     cluster.laptop.shell("ann").out("headroom wait first");
 }

@@ -1,5 +1,6 @@
 //! A revocation lasts.
 
+use headroom_test_support::needs;
 use headroom_tests::ReferenceCluster;
 
 #[test]
@@ -30,4 +31,26 @@ fn a_restored_backup_undoes_no_revocation() {
     cluster.laptop.shell("ann").out("headroom job list");
     cluster.laptop.shell("bob").fails("headroom job list", "only whom it knows");
     cluster.laptop.shell("cat").fails("headroom members", "operator");
+}
+
+#[test]
+fn no_copy_of_a_cookie_works_after_signing_out() {
+    needs!(Curl);
+    let Some(cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    let invite = "headroom invite --person dora 2>&1 | grep -o 'https://[^ ]*/sign-in/[^ ]*'";
+    let link = cluster.operator().out(invite);
+    let site = format!("https://{}", cluster.address());
+    let post = format!("curl -skf -X POST -H 'Origin: {site}'");
+    let status = |url: &str| {
+        let line = format!("curl -sk -b cookies -o /dev/null -w '%{{http_code}}' {url}");
+        cluster.laptop.shell("dan").out(&line)
+    };
+    cluster.laptop.shell("dan").out(&format!("{post} -c cookies {link}"));
+    assert_eq!([status(&format!("{site}/v1/jobs")), status(&link)], ["200", "303"]);
+    let dan = cluster.laptop.shell("dan");
+    dan.out(&format!("curl -sk -b cookies {site}/sign-out | grep 'still signed in'"));
+    // The connection closes with the session.
+    let _ = dan.run(&format!("{post} -b cookies {site}/sign-out"));
+    dan.out(&format!("curl -sk -b cookies {site}/sign-out | grep 'is signed out'"));
+    assert_eq!(status(&format!("{site}/v1/jobs")), "401");
 }

@@ -1,5 +1,6 @@
 //! A named secret reaches the tasks of the jobs that name it, and nothing else.
 
+use crate::members_ensemble::session_with_key;
 use headroom_test_support::needs;
 use headroom_tests::{FaultyCluster, Host, ReferenceCluster, wait_for};
 use tokio::runtime::Runtime;
@@ -17,9 +18,9 @@ fn a_secret_is_in_no_record_log_backup_or_answer() {
     // The submitter's shell has it too, and these commands pass all variables on.
     ann.out(&format!(
         "export KEY={MARKER}; printenv KEY | headroom secret set KEY; mkdir project; cd project
-         headroom run -n plain --secret KEY --env-all -e CONTROL=control-of-the-search {CHECK}
+         headroom run -n plain --secret KEY --env-all {CHECK}
          headroom run -n array --secret KEY --array 1-9 --wait -o out sh -c 'test ${{#KEY}} = 27 > out'
-         headroom run -d -n running --secret KEY sleep 600
+         headroom run -d -n running --secret KEY -e CONTROL=control-of-the-search sleep 600
          cat > inner <<'END'\n#!/bin/sh\nsrun {CHECK}\nEND
          HEADROOM_SECRETS=KEY sbatch -W -N 2 --wrap 'sh inner && sbatch -W inner'"
     ));
@@ -61,15 +62,15 @@ fn a_secret_is_in_no_record_log_backup_or_answer() {
         "ZooKeeper".to_owned(),
         String::from_utf8(ensemble.expect("sh").stdout).expect("text"),
     ));
-    assert!(places[0].1.contains("control-of-the-search"));
     assert!(places[places.len() - 1].1.contains("secret/ann"));
+    let has = |text: &str, value| encodings(value).iter().any(|it| text.contains(it));
     for (place, text) in &places {
         println!("searched {} bytes of {place}", text.len());
-        assert!(!encodings(MARKER).iter().any(|it| text.contains(it)), "{place} has the secret");
+        assert!(!has(text, MARKER), "{place} has the secret");
     }
-    let is_found =
-        |text: &str| encodings("control-of-the-search").iter().any(|it| text.contains(it));
-    assert!(is_found(&places[places.len() - 1].1), "the search cannot read the records");
+    for (place, text) in [&places[0], &places[places.len() - 1]] {
+        assert!(has(text, "control-of-the-search"), "the search finds no variable in {place}");
+    }
 
     cluster.kill_daemon(Host::Allocator(0));
     wait_for("the standby leads", || cluster.leader());
@@ -118,11 +119,9 @@ fn zookeeper_shows_others_only_who_leads() {
     [0, 1].into_iter().for_each(|number| cluster.kill_daemon(Host::Allocator(number)));
     root.fails(&format!("headroom registry check {url} --without-files"), "--key FILE");
     root.until(&format!("headroom registry check {url} --without-files --key state/cluster.key"));
-    let key = headroom_tls::Key::from_pem(&root.out("cat state/cluster.key")).expect("a key");
+    let key = root.out("cat state/cluster.key");
     runtime.block_on(async {
-        let login = format!("headroom-cluster:{}", key.password_for("zookeeper"));
-        let connector = Client::connector().with_auth("digest", login.as_bytes());
-        let client = connector.connect(&url.replace("zk://", "")).await.expect("a session");
+        let client = session_with_key(&url, &key).await;
         let mut paths = vec![String::new()];
         while let Some(parent) = paths.pop() {
             let path = if parent.is_empty() { "/" } else { &parent };

@@ -41,6 +41,7 @@ pub(super) const NODE_SERVICES: [&str; 8] = [
 ];
 const TEMPORARY: [&str; 2] = [TEMPORARY_DIRS[0].0, TEMPORARY_DIRS[1].0];
 const SHARED_MEMORY: &str = "/dev/shm";
+const MESSAGE_QUEUES: &str = "/dev/mqueue";
 const TERMINALS: &str = "/dev/pts";
 /// With a file system of its own, a task also cannot take the terminals that `kernel.pty.reserve` keeps for the node.
 const TERMINAL_OPTIONS: &str = "newinstance,ptmxmode=0666,max=256";
@@ -119,7 +120,7 @@ pub(super) fn writable_dirs(launch: &SupervisorSpec, isolation: &Isolation) -> V
     let volumes = launch.spec.volumes.iter().map(|volume| &volume.container_path);
     let mounted = volumes.chain(launch.spec.mounts.iter().map(|volume| &volume.container_path));
     let mut dirs = socket_dirs(launch, isolation);
-    dirs.extend(["/dev", "/proc"].map(PathBuf::from));
+    dirs.extend(["/dev", MESSAGE_QUEUES, "/proc"].map(PathBuf::from));
     dirs.extend(mounted.map(|path| launch.sandbox.join(path)));
     dirs.extend(launch.fetch.as_ref().and_then(|fetch| fetch.cache.clone()));
     dirs.extend(package_cache(launch));
@@ -175,6 +176,7 @@ impl View {
                 view.add_readable(path)?;
             }
         }
+        view.add_missing_message_queues();
         let volumes = launch.spec.volumes.iter().filter_map(|it| layout.volume(&it.role, &it.id));
         for path in volumes.chain(package_cache(launch)).chain([own_dir(launch).to_owned()]) {
             view.add(&path, |real| copy_of(real, true))?;
@@ -307,7 +309,7 @@ impl View {
             self.add(Path::new(path), |_| copy_of(&own, true))?;
         }
         let shared_memory = ("tmpfs", format!("mode=1777,size={memory_bytes}"));
-        let others = [("/proc", "proc"), ("/dev/mqueue", "mqueue")];
+        let others = [("/proc", "proc"), (MESSAGE_QUEUES, "mqueue")];
         let others = others.map(|(path, kind)| (path, (kind, String::new())));
         let terminals = ("devpts", TERMINAL_OPTIONS.to_owned());
         let with_options = [(SHARED_MEMORY, shared_memory), (TERMINALS, terminals)];
@@ -315,6 +317,17 @@ impl View {
             self.add(Path::new(path), |_| Ok(Content::New(kind, options)))?;
         }
         Ok(())
+    }
+
+    /// Landlock allows `mq_open` only by a rule for this mount, which a node may lack.
+    fn add_missing_message_queues(&mut self) {
+        let path = PathBuf::from(MESSAGE_QUEUES);
+        let devices = self.layers.iter().rfind(|layer| layer.real == Path::new("/dev"));
+        let has_own_devices = devices.is_some_and(|layer| matches!(layer.content, Content::Empty));
+        if has_own_devices && !path.exists() && Path::new("/proc/sys/fs/mqueue").exists() {
+            let content = Content::New("mqueue", String::new());
+            self.layers.push(Layer { path: path.clone(), real: path, content });
+        }
     }
 
     /// Leaves out a path that the node does not have.

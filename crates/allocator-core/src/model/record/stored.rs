@@ -545,7 +545,7 @@ mod tests {
         comes_back(Record::Revocation(Revoked::Credential("print".to_owned()), Some(9)));
         comes_back(Record::Revocation(Revoked::Rights("a/b".to_owned()), Some(9)));
         let id = SecretId { owner: "a/b".to_owned(), name: "KEY".to_owned() };
-        let secret = crate::secrets::SealedSecret { sealed: "text".into(), since_s: 9 };
+        let secret = crate::model::secrets::SealedSecret { sealed: "text".into(), since_s: 9 };
         comes_back(Record::Secret(id, Some(secret)));
     }
 

@@ -42,6 +42,11 @@ pub enum Denied {
          --manage-jobs can open all jobs of its owner"
     )]
     OutOfScope { job: u64, thing: String },
+    #[error(
+        "job {job} is lent, so it can submit only lent jobs; a job that is submitted with --manage-jobs can submit \
+         guaranteed ones"
+    )]
+    GuaranteedChild { job: u64 },
     #[error("{0}")]
     NotGranted(Box<MissingRight>),
     #[error(

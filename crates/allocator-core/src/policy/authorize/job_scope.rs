@@ -10,6 +10,8 @@ pub struct JobScope {
     pub job: u64,
     /// That of the calling task.
     pub framework: Option<FrameworkId>,
+    /// Then all that it starts is lent too. A guaranteed task is not isolated, and would read its user's files.
+    pub is_lent: bool,
 }
 
 /// Which job or framework something belongs to, as far as that is known. The default is in no scope.
@@ -53,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_scope_has_its_job_and_the_children_of_that() {
-        let scope = JobScope { job: 7, framework: None };
+        let scope = JobScope { job: 7, framework: None, is_lent: false };
         let includes =
             |job, parent_job| scope.includes(Lineage { job, parent_job, framework: None });
         assert!(

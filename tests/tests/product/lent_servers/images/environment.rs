@@ -49,7 +49,12 @@ fn a_mount_shows_only_what_the_task_would_see_without_its_image() {
         "cd /mnt; mkdir -m 777 data scratch; mkdir -p closed/open; chmod 700 closed; echo read > data/file
          ln -s /proc/self/fd/3 link",
     );
-    cluster.join(0, "writable_paths = ['/mnt/scratch']");
+    cluster.join(0, "");
+    cluster
+        .laptop
+        .shell("ann")
+        .fails("headroom run --image base --mount /mnt/data:/in true", "hides it");
+    cluster.join(0, "readable_paths = ['/mnt']\nwritable_paths = ['/mnt/scratch']");
     let ann = cluster.laptop.shell("ann");
     let run = |mount: &str, line: &str| {
         format!("headroom run --image base --mount {mount} sh -c '{line}'")

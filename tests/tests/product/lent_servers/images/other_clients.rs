@@ -51,7 +51,7 @@ fn run_mesos_container(rights: &str) {
         cluster.address()
     ));
     proxy.wait_for_output("127.0.0.1:5050", LONG);
-    let command = "grep image /marker && [ $(id -un) = ann ] && touch $MESOS_SANDBOX/a && ls /usr/local/src/mesos/sandbox/a";
+    let command = "grep image /marker && [ $(id -un) = ann ] && touch $MESOS_SANDBOX/a && ls /mnt/mesos/sandbox/a";
     let scalar = |name, value| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
     let status = cluster.on_login_network(|| {
         let framework = MesosFramework::subscribe("127.0.0.1:5050", &json!({"name": "images", "user": "ann"})).expect("an answer");

@@ -121,3 +121,26 @@ fn s3_has_one_owner_and_a_mistyped_prefix_is_refused() {
     root.fails(&format!("{COPY} registry save adopted.jsonl"), "damaged: 1 of 2");
     root.until(&format!("{list} > keys.txt; ! grep {result} keys.txt"));
 }
+
+#[test]
+#[ignore = "cargo xtask test s3"]
+fn s3_is_read_only_for_a_clone_of_the_allocators_machine() {
+    let mut cluster = with_seaweedfs();
+    let _server = use_bucket(&mut cluster);
+    store_result(&cluster, "older");
+    let lease = format!("curl -sf {}/headroom/owner", bucket_for_curl(&cluster));
+    cluster.kill_allocator();
+    cluster.operator().out("cp -a state snapshot");
+    cluster.start_allocator();
+    await_metric(&cluster, "store_owned 1.0");
+    let before = cluster.operator().out(&lease);
+    store_result(&cluster, "newer");
+    cluster.operator().until(&format!("{lease} | grep -vF '{before}'"));
+
+    // A clone has the same machine ID, path and inodes.
+    cluster.kill_allocator();
+    cluster.operator().out("cp -a snapshot/. state");
+    cluster.start_allocator();
+    cluster.operator().until("headroom status | grep 'is read-only'");
+    await_metric(&cluster, "store_owned 0.0");
+}
