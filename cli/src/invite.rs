@@ -123,6 +123,8 @@ struct Invited {
     /// Signs a browser in.
     #[serde(skip_serializing_if = "Option::is_none")]
     link: Option<String>,
+    #[serde(skip)]
+    link_id: Option<String>,
     until_unix_s: u64,
     /// For `headroom revoke`. Allocators of earlier releases name none.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -144,8 +146,10 @@ pub(crate) async fn invite(
     let (secret, answer) = create(args, grant.clone(), client).await?;
     let v1::InviteResponse { cluster, allocators, until_unix_s, id } = answer;
     let mut link = None;
+    let mut link_id = None;
     if guest == Guest::Person {
-        let (browser, _) = create(args, None, client).await?;
+        let (browser, answer) = create(args, None, client).await?;
+        link_id = Some(answer.id);
         let place = allocators.split(',').next().unwrap_or_default();
         link = Some(format!("https://{place}/sign-in/{}", browser.reveal()));
     }
@@ -160,6 +164,7 @@ pub(crate) async fn invite(
         command: format!("echo {} | {}", quoted(&invitation), command(guest)),
         invitation,
         link,
+        link_id,
         until_unix_s,
         id,
         count: args.count.unwrap_or(1),
@@ -208,10 +213,15 @@ fn describe(args: &InviteArgs, invited: &Invited, rights: Option<String>) -> Str
     };
     let time = args.valid_for.map_or("15 minutes".to_owned(), duration::print);
     let command = format!("{place}, within {time}:\n\n  {}\n", invited.command);
-    let link = invited.link.as_ref().map(|link| format!("Or in a browser:\n\n  {link}\n"));
+    let link = invited.link.as_ref().map(|link| format!("And once in a browser:\n\n  {link}\n"));
     let lends = args.lend_only.then(|| "A machine that joins with it only lends.".to_owned());
     let cancel = Some(&invited.id).filter(|id| !id.is_empty());
-    let cancel = cancel.map(|id| format!("`headroom revoke {id}` cancels the invitation."));
+    let cancel = cancel.map(|id| match &invited.link_id {
+        Some(link_id) => format!(
+            "`headroom revoke {id}` cancels both. Once the command was used, `headroom revoke {link_id}` cancels the link."
+        ),
+        None => format!("`headroom revoke {id}` cancels the invitation."),
+    });
     [Some(command), link, rights, lends, cancel]
         .into_iter()
         .flatten()

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from urllib.request import urlopen
 
 from headroom_cluster import ApiError, Client, Executor, HeadroomError, JobFailed, Options, attach
 
@@ -236,6 +237,16 @@ class Functions(unittest.TestCase):
             self.assertFalse(executor.submit(hasattr, Settings, "debug").result())
             self.assertEqual(str(executor.submit(reject, -3).exception()), "negative: -3")
             self.assertRaisesRegex(FileNotFoundError, "'missing'$", executor.submit(open, "missing").result)
+
+    def test_an_error_that_isolation_causes_names_the_setting(self) -> None:
+        with Executor() as executor:
+            for future, setting in [
+                (executor.submit(open, "/srv/file"), "readable_paths"),
+                (executor.submit(open, "/srv/file", "w"), "writable_paths"),
+                (executor.submit(urlopen, "http://127.0.0.1:5051"), "allowed_host_ports"),
+            ]:
+                error = future.exception()
+                self.assertIn(setting, str(error and error.__cause__))
 
     def test_an_error_of_this_machine_cancels_no_job(self) -> None:
         with mock.patch("headroom_cluster._reader._unpickle", side_effect=OSError("disk failure")):

@@ -108,11 +108,19 @@ CASES = [
         ("leaves out secret;",),
     ),
     Case(
+        "a nested repository has its own rules, and each has its own letter case",
+        """git init -q; git config core.ignoreCase true; printf '*.log\n*.PEM\n' > .gitignore; git init -q lib
+        create a.log k.pem lib/{t.log,k.pem,hidden,kept}; printf 'hidden\nkept\n' > lib/.git/info/exclude
+        git -C lib add -f kept; sent --dir .""",
+        ".gitignore lib/k.pem lib/kept lib/t.log",
+        ("leaves out a.log, k.pem, lib/hidden;",),
+    ),
+    Case(
         "uploads add what the folder lacks",
         """create p/data/a p/tmp/a far/b conf; printf 'data\ntmp\n' > p/.gitignore; ln -s ../far p/far; ln -s /no p/out
         sent --dir p --upload p/data --upload p/far --upload conf:etc/renamed""",
         ".gitignore data/a etc/renamed far/b out",
-        ("leaves out tmp/;", "has links that lead out of it: out -> /no;"),
+        ("leaves out tmp/;", "p/PATH:PATH", "has links that lead out of it: out -> /no;"),
     ),
     Case(
         "wrong uploads are refused",

@@ -12,8 +12,7 @@ use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path}
 const MAX_NAMED_SOCKETS: usize = 8;
 const MAX_NAMED_DIRS: usize = 30;
 /// Tasks have their own, the list names them in other words, or no job misses them.
-const NOT_NAMED: [&str; 9] =
-    ["/boot", "/dev", "/etc", "/home", "/lost+found", "/opt", "/root", "/run", "/tmp"];
+const NOT_NAMED: [&str; 6] = ["/boot", "/dev", "/etc", "/lost+found", "/run", "/tmp"];
 /// `__SO_ACCEPTCON` in the flags of /proc/net/unix (proc_net(5)).
 const LISTENS: &str = "00010000";
 
@@ -78,9 +77,11 @@ pub(super) fn hidden_files(config: &Config) -> Option<Finding> {
     let hidden = entries("/opt").into_iter().chain(top).filter(|dir| !config.shows_to_tasks(dir));
     let hidden: String =
         hidden.take(MAX_NAMED_DIRS).map(|dir| format!("{}, ", dir.display())).collect();
+    let listed = config.readable_paths.iter().chain(&config.writable_paths);
+    let listed: String = listed.map(|path| format!(", {}", path.display())).collect();
     let found = format!(
-        "isolated tasks do not see {hidden}homes, and most of /etc and /dev; `readable_paths = [\"DIRECTORY\"]` in \
-         agent.toml shows one"
+        "isolated tasks do not see {hidden}but only system files{listed}; \
+         `readable_paths = [\"DIRECTORY\"]` in agent.toml shows more"
     );
     config.isolates().then(|| Finding::new("hidden files", found))
 }

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use headroom_agent::sandbox::archive::Listing;
 
-use super::ignore_rules::{IgnoreRules, tracked_despite_rules};
+use super::ignore_rules::{IgnoreRules, is_repository, tracked_despite_rules};
 
 /// The archive's name in the sandbox.
 pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
@@ -44,7 +44,14 @@ impl Folder {
     pub(super) fn checkout(root: &Path, name: &Path) -> io::Result<Self> {
         let root = root.join(".").canonicalize()?;
         let mut folder = Self::walk(&root, name, Some(IgnoreRules::above(&root)?))?;
-        for path in tracked_despite_rules(&root).iter().flat_map(|path| path.ancestors()) {
+        let dirs = folder.entries.iter().filter(|(_, it)| it.is_dir()).map(|(path, _)| path);
+        let tops = dirs.filter(|dir| dir.parent().is_none() || is_repository(&root.join(dir)));
+        let tracked: Vec<_> = tops
+            .flat_map(|top| {
+                tracked_despite_rules(&root.join(top)).into_iter().map(|it| top.join(it))
+            })
+            .collect();
+        for path in tracked.iter().flat_map(|path| path.ancestors()) {
             if let Ok(metadata) = fs::symlink_metadata(root.join(path)) {
                 folder.entries.entry(path.to_owned()).or_insert(metadata);
             }
@@ -63,7 +70,12 @@ impl Folder {
         let mut unlisted = vec![(PathBuf::new(), rules)];
         while let Some((relative, rules)) = unlisted.pop() {
             let dir = root.join(&relative);
-            let rules = rules.map(|rules| rules.enter(&dir)).transpose()?;
+            let is_nested = relative.parent().is_some() && is_repository(&dir);
+            let rules = rules.map(|outer| match is_nested {
+                true => IgnoreRules::above(&dir)?.enter(&dir),
+                false => outer.enter(&dir),
+            });
+            let rules = rules.transpose()?;
             for entry in fs::read_dir(&dir).map_err(at(&dir))? {
                 let entry = entry.map_err(at(&dir))?;
                 let path = entry.path();
@@ -139,8 +151,11 @@ impl Folder {
             ("has links that lead out of it:", links),
         ];
         let notes = notes.into_iter().filter(|(_, paths)| !paths.is_empty());
+        let here = std::env::current_dir().unwrap_or_default();
+        let source = self.root.strip_prefix(here).unwrap_or(&self.root).join("PATH");
+        let upload = format!("{}:{}", source.display(), self.name.join("PATH").display());
         notes
-            .map(|(what, paths)| format!("{what} {}; --upload PATH:PATH sends one", list(&paths)))
+            .map(|(what, paths)| format!("{what} {}; --upload {upload} sends one", list(&paths)))
             .collect()
     }
 

@@ -17,21 +17,29 @@ const USUAL_SECRETS: &str = ".env\n.env.*\n.ssh\n.aws\n.netrc\n.git-credentials"
 
 /// The rules in one directory. The last list that has a match decides.
 #[derive(Clone, Debug)]
-pub(super) struct IgnoreRules(Vec<Rc<Gitignore>>);
+pub(super) struct IgnoreRules {
+    lists: Vec<Rc<Gitignore>>,
+    /// Git's `core.ignoreCase`.
+    ignores_case: bool,
+}
 
 impl IgnoreRules {
     /// Those that come from outside of a folder. A folder that its repository ignores is treated as in none, because
     /// its user has named it.
     pub(super) fn above(folder: &Path) -> io::Result<Self> {
-        let outside = Self(vec![parse(folder, USUAL_SECRETS)]);
-        let Some(top) = folder.ancestors().find(|dir| dir.join(".git").exists()) else {
+        let outside =
+            Self { lists: vec![parse(folder, USUAL_SECRETS, false)], ignores_case: false };
+        let Some(top) = folder.ancestors().find(|dir| is_repository(dir)) else {
             return Ok(outside);
         };
-        let mut rules = outside.clone();
-        rules.0.extend(global_file(top).map(|file| read(top, &file)).transpose()?.flatten());
+        let ignores_case = git(top, &["config", "--bool", "core.ignoreCase"]).starts_with(b"true");
+        let mut rules = Self { ignores_case, ..outside.clone() };
         // In a linked working tree or a submodule, it is not in `.git`.
         let exclude = git_path(top, &["rev-parse", "--git-path", "info/exclude"]);
-        rules.0.extend(read(top, &exclude.unwrap_or_else(|| top.join(".git/info/exclude")))?);
+        let exclude = exclude.unwrap_or_else(|| top.join(".git/info/exclude"));
+        for file in global_file(top).into_iter().chain([exclude]) {
+            rules.lists.extend(read(top, &file, ignores_case)?);
+        }
         let mut dir = top.to_owned();
         for name in folder.strip_prefix(top).unwrap_or(Path::new("")) {
             rules = rules.enter(&dir)?;
@@ -45,7 +53,9 @@ impl IgnoreRules {
 
     /// Adds the directory's own `.gitignore`.
     pub(super) fn enter(&self, dir: &Path) -> io::Result<Self> {
-        Ok(Self(self.0.iter().cloned().chain(read(dir, &dir.join(".gitignore"))?).collect()))
+        let mut rules = self.clone();
+        rules.lists.extend(read(dir, &dir.join(".gitignore"), self.ignores_case)?);
+        Ok(rules)
     }
 
     pub(super) fn ignores(&self, path: &Path, is_dir: bool) -> bool {
@@ -53,9 +63,14 @@ impl IgnoreRules {
     }
 
     fn match_in(&self, first_list: usize, path: &Path, is_dir: bool) -> bool {
-        let mut matches = self.0[first_list..].iter().rev().map(|list| list.matched(path, is_dir));
+        let mut matches =
+            self.lists[first_list..].iter().rev().map(|list| list.matched(path, is_dir));
         matches.find(|found| !found.is_none()).is_some_and(|found| found.is_ignore())
     }
+}
+
+pub(super) fn is_repository(dir: &Path) -> bool {
+    dir.join(".git").exists()
 }
 
 /// Git ignores no file that it tracks. Without Git or a repository there are none.
@@ -93,7 +108,7 @@ fn global_file(top: &Path) -> Option<PathBuf> {
 }
 
 /// A file that cannot be read is an error, because it may name a secret.
-fn read(base: &Path, file: &Path) -> io::Result<Option<Rc<Gitignore>>> {
+fn read(base: &Path, file: &Path, ignores_case: bool) -> io::Result<Option<Rc<Gitignore>>> {
     if !file.is_file() {
         return Ok(None);
     }
@@ -103,11 +118,13 @@ fn read(base: &Path, file: &Path) -> io::Result<Option<Rc<Gitignore>>> {
     // Git cannot read UTF-16, but its author means the same. Other encodings usually differ only in comments.
     let text =
         decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
-    Ok(Some(parse(base, text.trim_start_matches('\u{feff}'))))
+    Ok(Some(parse(base, text.trim_start_matches('\u{feff}'), ignores_case)))
 }
 
-fn parse(base: &Path, text: &str) -> Rc<Gitignore> {
+fn parse(base: &Path, text: &str, ignores_case: bool) -> Rc<Gitignore> {
     let mut builder = GitignoreBuilder::new(base);
+    // It cannot fail.
+    let _ = builder.case_insensitive(ignores_case);
     for line in text.lines() {
         // To Git, braces are ordinary characters, and an invalid pattern matches nothing.
         let plain = line.replace("\\{", "{").replace("\\}", "}");

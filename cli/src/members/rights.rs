@@ -59,6 +59,11 @@ pub(crate) fn of_new_person(name: &str, users: Option<Vec<String>>) -> Result<v1
              another name, or grant it on purpose: `headroom invite --person {name} --user {name}`"
         )));
     }
+    if users.is_none() && (name.parse::<u32>().is_ok() || name.contains(':')) {
+        return Err(Failure::Usage(format!(
+            "{name} cannot be the name of an account; choose another name, or name the account with --user"
+        )));
+    }
     let roles = vec!["*".to_owned()];
     let users = users.unwrap_or_else(|| vec![name.to_owned()]);
     Ok(v1::Grant { viewer: true, roles, users, ..v1::Grant::default() })

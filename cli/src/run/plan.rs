@@ -226,7 +226,12 @@ impl Plan {
             framework,
             job: Job {
                 lease_ms: lease.map(duration::millis),
-                secrets: args.secrets.iter().filter(|name| !name.is_empty()).cloned().collect(),
+                secrets: args
+                    .secrets
+                    .iter()
+                    .map(|name| name.trim().to_owned())
+                    .filter(|name| !name.is_empty())
+                    .collect(),
                 opens_all_jobs: args.manage_jobs,
                 ..Job::default()
             },

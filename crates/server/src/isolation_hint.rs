@@ -17,7 +17,11 @@ const MAX_LINKS: usize = 40;
 /// The kernel's errors for what is hidden, as C, Python, Go and Java print them, in lower case.
 const MISSING: [&str; 6] =
     ["unable to open", "no such file", "not found", "nonexistent", "permission denied", "can't cd"];
-const UNREACHABLE: [&str; 3] = ["refused", "timed out", "not permitted"];
+const CREATION: [&str; 2] = ["cannot create", "cannot touch"];
+const UNREACHABLE: [&str; 4] = ["refused", "timed out", "not permitted", "failed to connect"];
+const QUOTES: [char; 5] = ['\'', '"', '`', '‘', '’'];
+/// Only the node's owner can put links there.
+const PROGRAM_DIRS: [&str; 2] = ["/usr/local/bin", "/usr/bin"];
 const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "::1"];
 
 /// What an isolated task sees of its node's files. The most specific path wins.
@@ -60,46 +64,51 @@ impl Visibility {
     /// A sentence about `errors`, the last output of the task, if they fit its isolation. `resolve` says where a path
     /// in them leads.
     pub fn hint(&self, errors: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
-        let cause = errors.lines().rev().find_map(|line| self.cause(line, resolve))?;
+        let cause = errors.lines().rev().find_map(|line| self.cause(line, resolve));
+        // Python names no address.
+        let is_python_refused = errors.contains(".connect(") && errors.contains("[Errno 1] ");
+        let cause = cause.or_else(|| is_python_refused.then(|| closed_port("PORT")))?;
         Some(format!("this node isolates lent tasks: {cause}"))
     }
 
     fn cause(&self, line: &str, resolve: fn(&Path) -> PathBuf) -> Option<String> {
         let lower = line.to_lowercase();
         let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
-        let mut words = line.split(|c: char| c.is_whitespace() || "'\"`‘’:(),".contains(c));
         if has(&["read-only file system"]) {
-            let shared: String =
-                self.writable.iter().map(|path| format!(", {}", path.display())).collect();
             // The first path may be that of the program.
-            let path = words.rfind(|word| word.starts_with('/')).map(Path::new);
-            let dir = path.map(resolve).and_then(|path| Some(path.parent()?.to_owned()));
-            let dir = dir.filter(|dir| dir.parent().is_some()).unwrap_or("DIRECTORY".into());
-            return Some(format!(
-                "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}",
-                advice_for_path("writable_paths", &dir)
-            ));
+            let path = words(line).into_iter().rfind(|word| word.starts_with('/'));
+            return Some(self.not_writable(&path.map(Path::new).map(resolve).unwrap_or_default()));
         }
         if has(&["address already in use", "eaddrinuse"]) {
-            return Some("they cannot bind ports that its owners use; request some with --ports, and listen on $PORT0".to_owned());
+            return Some("they cannot bind ports that its owners or other tasks use; request some with --ports, and listen on $PORT0".to_owned());
         }
         if has(&UNREACHABLE) && (has(&LOOPBACK) || names_this_machine(line)) {
-            return Some(format!(
-                "they cannot reach its local services or the tasks of other people; {}",
-                advice("allowed_host_ports", port_in(&lower).unwrap_or("PORT"))
-            ));
+            return Some(closed_port(port_in(&lower).unwrap_or("PORT")));
         }
-        let mut paths = words.filter(|_| has(&MISSING)).map(|word| resolve(Path::new(word)));
+        let words = words(line).into_iter().filter(|_| has(&MISSING));
+        let mut paths = words.map(|word| PathBuf::from_iter(&resolve(Path::new(word))));
         let (hidden, path) = paths.find_map(|path| Some((self.hiding(&path)?, path)))?;
-        // A program needs the files beside it, but /var/lib has those of all services.
-        let depth = hidden.components().count() + if hidden == Path::new("/var") { 2 } else { 1 };
+        if has(&CREATION) {
+            return Some(self.not_writable(path.parent()?));
+        }
+        // A program needs the files beside it. Other directories may hold what the owner would not show.
+        let depth = if path.starts_with("/opt") { 3 } else { usize::MAX };
         let needed: PathBuf = path.components().take(depth).collect();
         Some(format!(
             "{} is hidden from them; send {} with the job, or {}",
             hidden.display(),
             path.display(),
-            advice_for_path("readable_paths", &needed)
+            advice_for_path("readable_paths", &narrowed(&needed))
         ))
+    }
+
+    fn not_writable(&self, path: &Path) -> String {
+        let shared: String =
+            self.writable.iter().map(|path| format!(", {}", path.display())).collect();
+        format!(
+            "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}",
+            advice_for_path("writable_paths", &narrowed(path))
+        )
     }
 
     /// The hidden directory that a path is in.
@@ -113,6 +122,33 @@ impl Visibility {
             .any(|shared| path.starts_with(shared) && shared.starts_with(hidden));
         (!is_shared).then_some(hidden)
     }
+}
+
+/// A path in quotes is one word.
+fn words(line: &str) -> Vec<&str> {
+    let parts: Vec<_> = line.split(QUOTES).collect();
+    let mut words = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        if part.starts_with('/') && (1..parts.len() - 1).contains(&index) {
+            words.push(*part);
+        } else {
+            words.extend(part.split(|c: char| c.is_whitespace() || ":(),".contains(c)));
+        }
+    }
+    words
+}
+
+/// Owners paste the advice, so it never names a directory that many services or people share, such as `/srv`.
+fn narrowed(path: &Path) -> PathBuf {
+    let is_system = path.starts_with("/var") || path.starts_with("/usr");
+    let shared_depth = if is_system { 3 } else { 2 };
+    let is_shared = path.components().count() <= shared_depth;
+    if is_shared { path.join("DIRECTORY") } else { path.to_owned() }
+}
+
+fn closed_port(port: &str) -> String {
+    let advice = advice("allowed_host_ports", port);
+    format!("they cannot reach its local services or the tasks of other people; {advice}")
 }
 
 /// Names the line of `agent.toml` that opens a path.
@@ -148,6 +184,14 @@ pub fn names_this_machine(text: &str) -> bool {
     !named.is_empty() && own().any(|ip| !ip.is_loopback() && named.contains(&ip.into()))
 }
 
+/// Where the node's program of this name or path leads. Any other word stays as it is.
+#[must_use]
+pub fn follow_program(word: &Path) -> PathBuf {
+    let paths = PROGRAM_DIRS.iter().map(Path::new).map(|dir| (dir, dir.join(word)));
+    let mut programs = paths.filter(|(dir, path)| path.parent() == Some(dir));
+    programs.find_map(|(_, path)| path.canonicalize().ok()).unwrap_or_else(|| word.to_owned())
+}
+
 /// Where a path leads for this process, also if nothing is there.
 #[must_use]
 pub fn follow_links(path: &Path) -> PathBuf {
@@ -179,7 +223,7 @@ mod tests {
     fn only_errors_that_fit_get_a_hint() {
         let visibility = Visibility {
             readable: Vec::new(),
-            hidden: vec!["/home".into()],
+            hidden: vec!["/home".into(), "/opt".into()],
             writable: vec!["/home/shared".into()],
         };
         let hint = |errors| visibility.hint(errors, Path::to_owned).unwrap_or_default();
@@ -187,10 +231,24 @@ mod tests {
             ("touch: cannot touch '/srv/x': Read-only file system", "/dev/shm, /home/shared;"),
             (
                 "/bin/sh: cannot create /srv/x: Read-only file system",
-                r#"writable_paths = ["/srv"]"#,
+                r#"writable_paths = ["/srv/x"]"#,
             ),
+            (
+                "mkdir: cannot create directory ‘/var/cache’: Read-only file system",
+                "cache/DIRECTORY",
+            ),
+            (
+                "mkdir: cannot create directory ‘/data’: Read-only file system",
+                r#"["/data/DIRECTORY"]"#,
+            ),
+            ("touch: cannot touch '/home/a/b': No such file", r#"writable_paths = ["/home/a"]"#),
+            ("cat: '/home/my data/a': No such file", r#"readable_paths = ["/home/my data/a"]"#),
+            ("ls: cannot access '/home': No such file", r#"["/home/DIRECTORY"]"#),
+            ("cannot fetch file:///home/a: not found", "send /home/a with"),
+            ("Failed to connect to 127.0.0.1 port 81 after 0 ms: Couldn't connect", "ports = [81]"),
+            ("sock.connect(sa)\nPermissionError: [Errno 1] Operation not permitted", "[PORT]"),
             ("[Errno 2] No such file or directory: '/home/a/b'\n", "/home is hidden"),
-            ("sh: /home/a/bin/b: not found", r#"`readable_paths = ["/home/a"]`"#),
+            ("sh: /opt/a/bin/b: not found", r#"`readable_paths = ["/opt/a"]`"#),
             ("connect to 127.0.0.1:6379: Connection timed out", "`allowed_host_ports = [6379]`"),
             ("curl: (7) Failed to connect to localhost port 80: refused", "ports = [80]"),
             ("connect to ::1: Operation not permitted", "ports = [PORT]"),

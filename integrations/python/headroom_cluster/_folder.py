@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import IO
 
 from ._errors import HeadroomError
-from ._gitignore import IgnoreRules, tracked_despite_rules
+from ._gitignore import IgnoreRules, is_repository, tracked_despite_rules
 from ._own_files import OWN_PREFIX
 
 MAX_INPUT_BYTES = 16 << 30
@@ -26,7 +26,9 @@ class Folder:
         rules = IgnoreRules.above(self._root) if is_checkout else None
         self._paths = {path.relative_to(self._root) for path in _walk(self._root, rules)}
         if is_checkout:
-            for path in tracked_despite_rules(self._root):
+            tops = [path for path in self._paths if is_repository(self._root / path)]
+            tops = [Path(), *(top for top in tops if not (self._root / top).is_symlink())]
+            for path in [top / it for top in tops for it in tracked_despite_rules(self._root / top)]:
                 self._paths.update(it for it in (path, *path.parents[:-1]) if os.path.lexists(self._root / it))
 
     def combine_with(self, is_uploaded: Callable[[Path], bool]) -> list[str]:
@@ -129,7 +131,7 @@ def _walk(folder: Path, rules: IgnoreRules | None) -> Iterator[Path]:
         if is_folder or path.is_symlink() or path.is_file():
             yield path
         if is_folder:
-            yield from _walk(path, rules)
+            yield from _walk(path, IgnoreRules.above(path) if rules and is_repository(path) else rules)
 
 
 def _leads_out(link: Path, target: Path) -> bool:

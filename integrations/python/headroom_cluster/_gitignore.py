@@ -26,29 +26,32 @@ class IgnoreRules:
     """The first rule that matches decides."""
 
     rules: tuple[Rule, ...]
+    ignores_case: bool = False
+    """Git's `core.ignoreCase`."""
 
     @classmethod
     def above(cls, root: Path) -> "IgnoreRules":
         """Those from outside of a folder. One that its repository ignores is treated as in none: its user has named it."""
-        usual = tuple(rule for line in USUAL_SECRETS if (rule := _parse(root, line)))
-        top = next((folder for folder in (root, *root.parents) if (folder / ".git").exists()), None)
+        usual = tuple(rule for line in USUAL_SECRETS if (rule := _parse(root, line, ignores_case=False)))
+        top = next((folder for folder in (root, *root.parents) if is_repository(folder)), None)
         if top is None:
             return cls(usual)
         config = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
         of_user = _git_path(top, "config", "--path", "core.excludesFile") or os.path.join(config, "git/ignore")
         # In a linked working tree or a submodule, it is not in `.git`.
         exclude = _git_path(top, "rev-parse", "--git-path", "info/exclude") or ".git/info/exclude"
-        of_git = cls((*_read(top, exclude), *_read(top, of_user)))
+        ignores_case = _git(top, "config", "--bool", "core.ignoreCase").startswith(b"true")
+        of_git = cls((*_read(top, exclude, ignores_case), *_read(top, of_user, ignores_case)), ignores_case)
         folder = top
         for name in root.relative_to(top).parts:
             of_git = of_git.enter(folder)
             folder /= name
             if of_git.ignores(folder, is_folder=True):
                 return cls(usual)
-        return cls(of_git.rules + usual)
+        return cls(of_git.rules + usual, ignores_case)
 
     def enter(self, folder: Path) -> "IgnoreRules":
-        return IgnoreRules((*_read(folder, ".gitignore"), *self.rules))
+        return IgnoreRules((*_read(folder, ".gitignore", self.ignores_case), *self.rules), self.ignores_case)
 
     def ignores(self, path: Path, is_folder: bool) -> bool:
         text = path.as_posix()
@@ -57,6 +60,10 @@ class IgnoreRules:
             if (is_folder or not rule.only_folders) and rule.pattern.fullmatch(relative):
                 return not rule.is_negated
         return False
+
+
+def is_repository(folder: Path) -> bool:
+    return os.path.exists(folder / ".git")
 
 
 def tracked_despite_rules(root: Path) -> list[Path]:
@@ -77,16 +84,16 @@ def _git(root: Path, *arguments: str) -> bytes:
         return b""
 
 
-def _read(folder: Path, name: str) -> list[Rule]:
+def _read(folder: Path, name: str, ignores_case: bool) -> list[Rule]:
     if not (folder / name).is_file():
         return []
     data = (folder / name).read_bytes()
     # Windows PowerShell writes UTF-16. Git cannot read that, but its author means the same.
     lines = data.decode(json.detect_encoding(data), errors="replace").splitlines()
-    return [rule for line in reversed(lines) if (rule := _parse(folder, line))]
+    return [rule for line in reversed(lines) if (rule := _parse(folder, line, ignores_case))]
 
 
-def _parse(base: Path, line: str) -> Rule | None:
+def _parse(base: Path, line: str, ignores_case: bool) -> Rule | None:
     if not line.endswith("\\ "):
         line = line.rstrip()
     if not line or line.startswith("#"):
@@ -96,4 +103,6 @@ def _parse(base: Path, line: str) -> Rule | None:
     pattern = _glob.to_regex(glob.removeprefix("/") if "/" in glob else f"**/{glob}")
     if pattern is None:
         return None
+    if ignores_case:
+        pattern = re.compile(pattern.pattern, pattern.flags | re.IGNORECASE)
     return Rule(base, pattern, is_negated=line.startswith("!"), only_folders=line.endswith("/"))

@@ -80,7 +80,8 @@ class Inputs:
                 folder.drop(lambda path: any(map(path.is_relative_to, own)))
                 folder.check_size(MAX_GUESSED_BYTES)
             for note in folder.combine_with(lambda path: any(map(path.is_relative_to, uploads))):
-                warn(f"the directory {options.directory} {note}; Options(upload=['PATH:PATH']) sends one")
+                upload = f"{Path(options.directory, 'PATH').as_posix()}:PATH"
+                warn(f"the directory {options.directory} {note}; Options(upload=['{upload}']) sends one")
             self.left_out = folder.left_out() + folder.links_out()
             self._add_folder(folder, Path())
         for name, source in uploads.items():

@@ -59,7 +59,7 @@ class Options:
 
     def _secret_names(self) -> list[str]:
         if self.secrets is None:
-            return [name for name in os.environ.get("HEADROOM_SECRETS", "").split(",") if name]
+            return os.environ.get("HEADROOM_SECRETS", "").replace(",", " ").split()
         return list(self.secrets)
 
     def _is_guaranteed(self) -> bool:

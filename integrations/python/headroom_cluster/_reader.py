@@ -1,6 +1,7 @@
 """Reads the queue of an executor's job: prints the output of its calls, and turns their outcomes into values."""
 
 import base64
+import errno
 import io
 import linecache
 import pickle
@@ -11,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from typing import IO, Any, TypeVar
+from urllib.error import URLError
 
 from ._classes import ResultUnpickler
 from ._destination import Destination
@@ -31,6 +33,11 @@ HINTS = {
     ModuleNotFoundError: "Name the package in requirements.txt or uv.lock, or send its folder; see `Options`.",
     FileNotFoundError: "A project is sent without hidden and ignored files; Options(upload=['PATH:PATH']) adds one.",
     pickle.PicklingError: "A process pool inside a call needs its function in a module, not in the main script.",
+}
+ISOLATION_HINTS: dict[int | None, str] = {
+    errno.ENOENT: 'A lent task sees only system files of its node, and those in `readable_paths = ["PATH"]`',
+    errno.EROFS: 'A lent task can write only to its own folders, and to those in `writable_paths = ["PATH"]`',
+    errno.EPERM: "A lent task reaches only those services of its node that are in `allowed_host_ports = [PORT]`",
 }
 
 
@@ -200,5 +207,9 @@ def _remote_error(text: str, pickled: bytes) -> BaseException:
         return frame[0] + (f"    {line}\n" if line else "")
 
     hints = [f"{hint}\n" for kind, hint in HINTS.items() if isinstance(error, kind)]
+    cause = error.reason if isinstance(error, URLError) else error
+    if isinstance(cause, OSError) and cause.errno in ISOLATION_HINTS:
+        is_of_node = ".connect(" in text if cause.errno == errno.EPERM else str(cause.filename).startswith("/")
+        hints += [f"{ISOLATION_HINTS[cause.errno]} in agent.toml.\n"] if is_of_node else []
     error.__cause__ = RemoteTraceback("".join(["\n", FRAME_WITHOUT_LINE.sub(with_source, text), *hints]))
     return error

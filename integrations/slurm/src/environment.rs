@@ -88,7 +88,7 @@ fn without_parent_job(mut own: Environment) -> Environment {
 /// The secrets of the job that this process submits, or runs in.
 pub(crate) fn secret_names() -> Vec<String> {
     let list = env::var(SECRETS_VARIABLE).unwrap_or_default();
-    list.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// What `--export` passes on of this process's variables. Each node gets the values of secrets from the allocator.

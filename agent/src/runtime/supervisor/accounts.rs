@@ -1,7 +1,7 @@
 //! Adds a task's user to the `/etc/passwd` and `/etc/group` that it sees. Java, Hadoop and `ssh` fail without a name.
 
 use crate::runtime::containers::SupervisorSpec;
-use nix::unistd::{Gid, Uid};
+use nix::unistd::{Gid, Uid, User};
 use std::{
     fs::{self, Permissions},
     io,
@@ -35,10 +35,25 @@ pub(super) fn add(path: &str, line: &str, text: &str) -> String {
     }
 }
 
-/// Writes the files into `dir`, if the task is a process of a person who has no account on the node.
+/// Writes the files into `dir`, if the task is of a person who has no account on the node, or if it cannot see the
+/// home of its account.
 pub(super) fn write(dir: &Path, launch: &mut SupervisorSpec, ids: (Uid, Gid)) -> io::Result<()> {
-    let Some(name) = &launch.spec.account_name else { return Ok(()) };
-    for (path, line) in lines(name, ids, launch) {
+    let isolation = launch.spec.isolation.as_ref().filter(|_| launch.spec.image.is_none());
+    let lacks_home = isolation.is_some_and(|isolation| {
+        let mut home = isolation.account_home.iter();
+        isolation.granted_home.is_none()
+            && home.any(|it| isolation.visibility().hiding(it).is_some())
+    });
+    let lines = match &launch.spec.account_name {
+        Some(name) => Vec::from(lines(name, ids, launch)),
+        None if lacks_home => {
+            let account = User::from_uid(ids.0)?;
+            let both = account.into_iter().flat_map(|account| lines(&account.name, ids, launch));
+            both.filter(|(path, _)| *path == USERS).collect()
+        }
+        None => Vec::new(),
+    };
+    for (path, line) in lines {
         let own = dir.join(path.trim_start_matches("/etc/"));
         fs::write(&own, add(path, &line, &fs::read_to_string(path)?))?;
         fs::set_permissions(&own, Permissions::from_mode(0o644))?;

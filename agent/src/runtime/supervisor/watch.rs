@@ -7,6 +7,7 @@ mod gang;
 mod inputs;
 mod requirements;
 
+use headroom_server::isolation_hint::follow_program;
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
@@ -269,14 +270,14 @@ impl Watch {
         };
         match &mut self.outcome {
             Some(Outcome::NotStarted(reason)) => {
-                if let Some(hint) = isolation.visibility().hint(reason, Path::to_owned) {
+                if let Some(hint) = isolation.visibility().hint(reason, follow_program) {
                     *reason = format!("{reason}; {hint}");
                 }
             }
             Some(Outcome::Exited(code)) if *code != 0 && !self.ending.is_requested() => {
                 pipes.finish();
                 let (errors, mut output) = pipes.last_errors(self.launch.spec.one_output);
-                if let Some(hint) = isolation.visibility().hint(&errors, Path::to_owned) {
+                if let Some(hint) = isolation.visibility().hint(&errors, follow_program) {
                     let _ = output.write_all(format!("headroom: {hint}\n").as_bytes());
                 }
             }

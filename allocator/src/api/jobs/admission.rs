@@ -88,7 +88,7 @@ pub(crate) async fn admit(
             .map_err(|denied| Status::permission_denied(denied.to_string()))?;
         check_within_parent(driver, rights, job, described.only_revocable).await?;
         secrets::remove_plain_copies(job);
-        check_sources(driver, &viewer, job).await?;
+        check_sources(driver, (rights, &viewer), job).await?;
         resolve_dependencies(driver, (rights, &viewer), job).await?;
         confine_all(rights, &info.user, job).await?;
         job.submitter = rights.local_user.clone().unwrap_or_default();
@@ -262,7 +262,13 @@ pub(crate) async fn compare(
 }
 
 /// Refuses a job that takes the results of somebody else's. The engine checks the results themselves.
-async fn check_sources(driver: &Driver, viewer: &Viewer, job: &v1::Job) -> Result<(), Status> {
+async fn check_sources(
+    driver: &Driver,
+    (rights, viewer): (&Rights, &Viewer),
+    job: &v1::Job,
+) -> Result<(), Status> {
+    let advice =
+        rights.principal.scope().map_or("", |_| " that this job may open without --manage-jobs");
     for &number in &job.inputs_from {
         let viewer = viewer.clone();
         let is_own = driver.peek_jobs(move |_, jobs| {
@@ -271,7 +277,7 @@ async fn check_sources(driver: &Driver, viewer: &Viewer, job: &v1::Job) -> Resul
         if !is_own.await? {
             return Err(wrong(
                 "framework.job.inputs_from",
-                format_args!("you have no job {number}"),
+                format_args!("you have no job {number}{advice}"),
             )
             .into());
         }

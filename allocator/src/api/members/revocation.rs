@@ -88,8 +88,8 @@ impl AccessService {
         match count.await? {
             0 => Ok(()),
             count => Err(Status::failed_precondition(format!(
-                "{name} was revoked, and the next holder of that name would get their {count} job(s), with variables, \
-                 logs and results; choose another name, or add --inherit if it is the same person"
+                "an earlier holder of the name {name} has left {count} job(s), and the next one would get their \
+                 variables, logs and results; choose another name, or add --inherit if it is the same person"
             ))),
         }
     }

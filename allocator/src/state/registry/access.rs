@@ -8,7 +8,10 @@ use headroom_allocator_core::{
     record::Record,
 };
 use headroom_proto::v1;
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 /// Stands for the address of the members' port if a backup of an earlier release does not name it.
 pub const ANY_ADDRESS: &str = "auto";
@@ -60,6 +63,7 @@ pub(super) fn reconcile(restored: &mut Content, replaced: &Content, now_s: u64) 
         keep_closed(restored, replaced);
     }
     keep_revocations(restored, replaced);
+    keep_secrets(restored, replaced);
     let only_in = |one: &Content, other: &Content| {
         let (mut one, other) = (credentials(one, now_s), credentials(other, now_s));
         one.retain(|key, _| !other.contains_key(key));
@@ -112,6 +116,21 @@ fn keep_revocations(restored: &mut Content, replaced: &Content) {
             _ => return false,
         })
     });
+}
+
+/// A secret that was deleted or replaced must not come back. Only owners whom `replaced` does not know get the backup's.
+fn keep_secrets(restored: &mut Content, replaced: &Content) {
+    let known = replaced.records.iter().filter_map(|record| match record {
+        Record::Grant(name, _) => Some(name),
+        Record::Secret(id, _) => Some(&id.owner),
+        _ => None,
+    });
+    let known: BTreeSet<_> = known.collect();
+    take_from_replaced(
+        restored,
+        replaced,
+        |record| matches!(record, Record::Secret(id, _) if known.contains(&id.owner)),
+    );
 }
 
 /// Gives `restored` such records of `replaced` in place of its own.
@@ -206,6 +225,17 @@ mod tests {
         assert!(credentials(&stored, 5).keys().eq(["t"]));
         assert!(!stored.values.contains_key("secret/eve/KEY"));
         assert_eq!(revocations(&stored), revocations(&replaced));
+    }
+
+    #[test]
+    fn secrets_stay_as_they_are_for_owners_who_are_still_known() {
+        let secret = |id, value| format!(r#"secret/{id} {{"sealed":"{value}","since_s":1}}"#);
+        let backup = ["ann/DELETED", "bob/KEY", "lost/KEY"].map(|id| secret(id, "old"));
+        let mut restored = content(&backup.each_ref().map(String::as_str));
+        let replaced = content(&[r#"grant/ann {"viewer":true}"#, &secret("bob/KEY", "new")]);
+        reconcile(&mut restored, &replaced, 5);
+        assert!(restored.values.keys().eq(["secret/bob/KEY", "secret/lost/KEY"]));
+        assert_eq!(restored.values["secret/bob/KEY"], replaced.values["secret/bob/KEY"]);
     }
 
     #[test]

@@ -39,6 +39,8 @@ pub enum BadSecret {
          underscores, with no digit first"
     )]
     Name,
+    #[error("a node sets HOME, HEADROOM_* and MESOS_* for its tasks; give the secret another name")]
+    ReservedName,
     #[error("the secret is empty")]
     Empty,
     #[error("the secret has more than {} KiB; send a larger file with --upload", MAX_SECRET_BYTES >> 10)]
@@ -61,6 +63,9 @@ pub fn check_name(name: &str) -> Result<(), BadSecret> {
     let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     let has_start = name.starts_with(|letter: char| !letter.is_ascii_digit());
     let is_valid = is_word && has_start && name.len() <= MAX_SECRET_NAME_BYTES;
+    if name == "HOME" || name.starts_with("HEADROOM_") || name.starts_with("MESOS_") {
+        return Err(BadSecret::ReservedName);
+    }
     if is_valid { Ok(()) } else { Err(BadSecret::Name) }
 }
 
@@ -85,6 +90,7 @@ mod tests {
         for name in ["", "2FA", "A=b", "a-b", "a/b", "ä", &"A".repeat(129)] {
             assert_eq!(check_name(name), Err(BadSecret::Name), "{name}");
         }
+        assert_eq!(check_name("HEADROOM_JOB_TOKEN"), Err(BadSecret::ReservedName));
         assert_eq!(check_value("two\nlines ä".as_bytes()), Ok("two\nlines ä"));
         assert_eq!(check_value(b""), Err(BadSecret::Empty));
         assert_eq!(check_value(b"a\0b"), Err(BadSecret::Binary));

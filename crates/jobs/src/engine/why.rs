@@ -251,7 +251,7 @@ impl Engine {
             );
         }
         if let Some(denial) = &job.controller.permit.denial {
-            let hint = "grant the right again, or stop the job: `headroom job stop`".to_owned();
+            let hint = "it starts once that is fixed; `headroom job stop` stops it".to_owned();
             return waits(format!("{name} does not start: {denial}"), vec![hint]);
         }
         let own = job.number();

@@ -29,6 +29,7 @@ fn invitations_and_tokens_keep_the_rights_of_their_name() {
     refused(&run("token create user:ann --operator"), "a user of the allocator's machine");
     says("invite --person new", "Their tasks run as new, with access");
     refused(&run("invite --person root"), "root is a system account");
+    refused(&run("invite --person 41070"), "cannot be the name of an account");
     says("invite --person root --user root", "root may: see all; roles *; users root");
     refused(&run("invite --operator"), "add --person");
 

@@ -48,6 +48,9 @@ fn a_person_without_an_account_runs_a_first_job_with_results() {
     );
     assert_eq!(zoe.out("headroom run headroom run id -un"), "zoe");
     assert_eq!(cluster.laptop.shell("ann").out("headroom run id -u"), "41001");
+    for shell in [zoe, cluster.laptop.shell("ann")] {
+        shell.out("headroom run sh -c 'touch $(getent passwd $(id -u) | cut -d : -f 6)/new ~/own; cd; ls new'");
+    }
     cluster.start_allocator();
     assert_eq!(cluster.laptop.shell("dan").out(run), first);
 

@@ -53,6 +53,11 @@ fn no_task_reads_any_of_thirty_secrets_of_the_owner() {
     }
     ann.fails("headroom run --uri file:///srv/shop/.env true", "/srv is hidden");
     ann.fails("headroom run cat /opt/app/settings.yml", "`readable_paths = [\"/opt/app\"]`");
+    ann.fails("headroom run touch /srv/out", "`writable_paths = [\"/srv/out\"]`");
+    cluster.nodes[0]
+        .shell("root")
+        .out("mount -t tmpfs own /usr/local/bin; ln -s /opt/app/settings.yml /usr/local/bin/app");
+    ann.fails("headroom run app", "`readable_paths = [\"/opt/app\"]`");
     let connect = "headroom run bash -c ': < /dev/tcp/127.0.0.1/7001'";
     ann.fails(connect, "`allowed_host_ports = [7001]`");
     let doctor = "headroom doctor --agent-config agent.toml --state-dir state";
@@ -121,7 +126,7 @@ fn earlier_agent_leaves_running_jobs_that_finish_after_the_upgrade() {
     cluster.start_allocator();
     cluster.join(0, "");
     let ann = cluster.laptop.shell("ann");
-    ann.fails("headroom run cat /mnt/data/in", "`readable_paths = [\"/mnt/data\"]`");
+    ann.fails("headroom run cat /mnt/data/in", "`readable_paths = [\"/mnt/data/in\"]`");
     let owner = cluster.nodes[0].shell("root");
     let findings = owner.run("headroom doctor --agent-config agent.toml --state-dir state").out;
     assert!(
