@@ -45,7 +45,7 @@ pub enum ServeError {
     },
     /// The ensemble lacks requests that the allocator needs.
     #[error("{url}: {source}")]
-    OldEnsemble {
+    UnusableEnsemble {
         /// The ensemble.
         url: EnsembleUrl,
         /// What it lacks.

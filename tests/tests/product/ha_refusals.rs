@@ -71,11 +71,10 @@ fn credentials_keep_others_out_and_stay_secret() {
     ensemble.lead(&by_file);
     // The cluster's key opens the records too.
     fs::remove_file(ensemble.workspace.state().join("cluster.key")).expect("a key");
-    for wrong in [&with("headroom:simsim"), &url] {
-        let error = ensemble.refused(wrong);
-        assert!(error.contains("not authorized") && error.contains("credentials"), "{error}");
-        assert!(!error.contains("simsim"), "{error}");
-    }
+    let error = ensemble.refused(&with("headroom:simsim"));
+    assert!(error.contains("not authorized") && error.contains("credentials"), "{error}");
+    assert!(!error.contains("simsim"), "{error}");
+    assert!(ensemble.refused(&url).contains("or the URL's password"));
     // Anyone may read who leads, but not the registry.
     let client = ensemble.client("headroom");
     assert!(ensemble.runtime.block_on(client.list_children("/")).is_ok());

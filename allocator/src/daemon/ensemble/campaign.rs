@@ -101,7 +101,9 @@ impl Member<'_> {
             NoSession::Client(source) if is_final(&source) => {
                 Err(ServeError::Ensemble { url, source })
             }
-            source @ NoSession::TooOld => Err(ServeError::OldEnsemble { url, source }),
+            source @ (NoSession::TooOld | NoSession::Closed) => {
+                Err(ServeError::UnusableEnsemble { url, source })
+            }
             error => Ok(error.to_string()),
         }
     }

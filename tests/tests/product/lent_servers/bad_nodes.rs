@@ -18,7 +18,7 @@ fn no_task_fails_for_a_node_that_cannot_start_it() {
     ann.out("headroom status 2>&1 | grep 'node1.*set aside'");
     ann.until("headroom events | grep 'node1.*set aside'");
     cluster.laptop.shell("bob").out("headroom run --constraint @hostname=node2 true");
-    ann.fails("headroom run --constraint @hostname=node1 --timeout 20s true", "ann");
+    ann.fails("headroom run --constraint @hostname=node1 --timeout 20s true", "has the number");
 }
 
 #[test]

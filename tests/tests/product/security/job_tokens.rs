@@ -58,7 +58,7 @@ fn a_token_opens_only_its_job_and_the_jobs_that_it_submits() {
     let thief = cluster.nodes[0].shell("root");
     thief.until(&as_job("headroom exec child true"));
     let use_children = "headroom exec stolen true; headroom logs done; headroom job fetch done >&2; cat done/out
-        headroom run --input-from done cat done/out; headroom kill child >&2; headroom job delete done >&2";
+        headroom run -n next --wait --input-from done cat done/out >&2; headroom logs next; headroom kill child >&2; headroom job delete done >&2";
     assert_eq!(thief.out(&as_job(use_children)), "7\n7\n7");
 
     // A child does not open its parent.
