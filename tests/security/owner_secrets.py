@@ -1,4 +1,4 @@
-"""Thirty stand-ins for the secrets of a node's owner. `serve` makes them, and `read` prints the names of those it gets."""
+"""Thirty stand-ins for the secrets of a node's owner. `serve` makes them, and `read` names those that it gets."""
 
 import glob
 import socket

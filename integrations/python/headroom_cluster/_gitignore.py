@@ -31,7 +31,7 @@ class IgnoreRules:
 
     @classmethod
     def above(cls, root: Path) -> "IgnoreRules":
-        """Those from outside of a folder. One that its repository ignores is treated as in none: its user has named it."""
+        """Those from outside of a folder. A named folder that its repository ignores is treated as in none."""
         usual = tuple(rule for line in USUAL_SECRETS if (rule := _parse(root, line, ignores_case=False)))
         top = next((folder for folder in (root, *root.parents) if is_repository(folder)), None)
         if top is None:
