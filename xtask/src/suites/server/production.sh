@@ -327,6 +327,7 @@ processes_and_disk_space_stay_the_owners() {
 }
 
 a_strict_node_shows_only_system_files() {
+    configure 'readable_paths = ["/data", "/etc/shop.conf"]'
     says 'hidden files' headroom doctor
     service socket python3 -c 'import os, socket, time; os.umask(0); it = socket.socket(socket.AF_UNIX); it.bind("/data/db.sock"); it.listen(); time.sleep(900)'
     eventually says 'tasks can reach*/data/db.sock' headroom doctor
@@ -336,7 +337,7 @@ a_strict_node_shows_only_system_files() {
     eventually pid_of 9006
 
     step '  a reload closes it'
-    echo "$STRICT" >> /etc/headroom/agent.toml
+    sed -i "s|^readable_paths.*|$STRICT|" /etc/headroom/agent.toml
     systemctl reload headroom-agent
     eventually is_gone 9006
     eventually is_connected

@@ -214,7 +214,7 @@ lend_with_nfs_home() {
     ann() { timeout "$TIMEOUT_S" runuser -u ann -- sh -ec "cd; $1" < /dev/null; }
     ann 'mkdir project venv private; echo data > file; touch private/secret'
     printf '%s\n' 'isolation = "on"' 'reclaim = "off"' 'hidden_paths = ["/home/nfs/ann/private"]' \
-        'writable_paths = ["/home/nfs/ann/venv"]' >> /etc/headroom/agent.toml
+        'writable_paths = ["/home/nfs/ann/venv"]' 'readable_paths = ["/srv"]' >> /etc/headroom/agent.toml
     systemctl restart headroom-agent
     eventually is_connected
     contains "$(headroom doctor)" /home/nfs/ann/venv
