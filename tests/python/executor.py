@@ -243,7 +243,7 @@ class Functions(unittest.TestCase):
             for future, setting in [
                 (executor.submit(open, "/srv/file"), "readable_paths"),
                 (executor.submit(open, "/srv/file", "w"), "writable_paths"),
-                (executor.submit(urlopen, "http://127.0.0.1:5051"), "allowed_host_ports"),
+                (executor.submit(urlopen, "http://127.0.0.1:7001"), "allowed_host_ports"),
             ]:
                 error = future.exception()
                 self.assertIn(setting, str(error and error.__cause__))

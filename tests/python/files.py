@@ -116,6 +116,14 @@ CASES = [
         ("leaves out a.log, k.pem, lib/hidden;",),
     ),
     Case(
+        "a sign-in is not sent, and a submodule is sent although a rule matches it",
+        """create .config/headroom/member.key xdg/headroom/{member.key,python.json} vendor/lib/a; git init -q
+        (cd vendor/lib; git init -q; git add a; git -c user.name=a -c user.email=a@b commit -qm a)
+        echo vendor/ > .gitignore; git add -f vendor/lib 2> /dev/null; sent --dir .""",
+        ".gitignore vendor/lib/a",
+        ("leaves out .config/headroom/, xdg/headroom/member.key, xdg/headroom/python.json;",),
+    ),
+    Case(
         "uploads add what the folder lacks",
         """create p/data/a p/tmp/a far/b conf; printf 'data\ntmp\n' > p/.gitignore; ln -s ../far p/far; ln -s /no p/out
         sent --dir p --upload p/data --upload p/far --upload conf:etc/renamed""",

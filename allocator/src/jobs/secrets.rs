@@ -13,6 +13,7 @@ use headroom_allocator_core::{
 };
 use headroom_jobs::job::Summary;
 use headroom_proto::{jobs::SECRETS_VARIABLE, v1};
+use headroom_server::private_variables::OWN_SECRETS_VARIABLE;
 use headroom_tls::{Key, KeyError};
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -81,6 +82,7 @@ pub(crate) fn variables(
     }
     if !variables.is_empty() {
         variables.insert(SECRETS_VARIABLE.to_owned(), job.secrets.join(","));
+        variables.insert(OWN_SECRETS_VARIABLE.to_owned(), job.secrets.join(","));
     }
     Ok(variables)
 }

@@ -51,6 +51,10 @@ impl Folder {
                 tracked_despite_rules(&root.join(top)).into_iter().map(|it| top.join(it))
             })
             .collect();
+        for path in tracked.iter().filter(|path| is_submodule(&root, path)) {
+            let inner = Self::checkout(&root.join(path), name)?.entries.into_iter().skip(1);
+            folder.entries.extend(inner.map(|(below, metadata)| (path.join(below), metadata)));
+        }
         for path in tracked.iter().flat_map(|path| path.ancestors()) {
             if let Ok(metadata) = fs::symlink_metadata(root.join(path)) {
                 folder.entries.entry(path.to_owned()).or_insert(metadata);
@@ -178,6 +182,11 @@ impl Folder {
     pub(super) fn listing(&self) -> io::Result<Listing> {
         Ok(Listing::of_input(&self.root, &self.name, self.entries.keys())?)
     }
+}
+
+fn is_submodule(root: &Path, tracked: &Path) -> bool {
+    let path = root.join(tracked);
+    path != root && !path.is_symlink() && is_repository(&path)
 }
 
 fn leads_out(link: &Path, target: &Path) -> bool {

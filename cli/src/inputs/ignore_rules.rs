@@ -13,7 +13,7 @@ use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use crate::text_file::decode;
 
 /// They come last, so a `!` in any of Git's files sends them.
-const USUAL_SECRETS: &str = ".env\n.env.*\n.ssh\n.aws\n.netrc\n.git-credentials";
+const USUAL_SECRETS: &str = ".env\n.env.*\n.ssh\n.aws\n.netrc\n.git-credentials\n**/.config/headroom\n**/headroom/member.key\n**/headroom/python.json";
 
 /// The rules in one directory. The last list that has a match decides.
 #[derive(Clone, Debug)]

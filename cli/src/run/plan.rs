@@ -402,7 +402,10 @@ pub(super) fn of(args: &TaskArgs) -> BTreeMap<String, String> {
     let all =
         all.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let is_own = |name: &str| {
-        OF_SHELLS.contains(&name) || name.starts_with(FUNCTION) || name == JOB_TOKEN_VARIABLE
+        OF_SHELLS.contains(&name)
+            || name.starts_with(FUNCTION)
+            || name == JOB_TOKEN_VARIABLE
+            || headroom_server::private_variables::is_own_secret(name)
     };
     all.filter(|(name, _)| !is_own(name)).chain(args.env.iter().cloned()).collect()
 }

@@ -2,7 +2,9 @@
 
 use nix::ifaddrs::getifaddrs;
 use std::{
-    env, fs,
+    env,
+    ffi::OsStr,
+    fs,
     net::IpAddr,
     path::{Component, Path, PathBuf},
 };
@@ -17,7 +19,7 @@ const MAX_LINKS: usize = 40;
 /// The kernel's errors for what is hidden, as C, Python, Go and Java print them, in lower case.
 const MISSING: [&str; 6] =
     ["unable to open", "no such file", "not found", "nonexistent", "permission denied", "can't cd"];
-const CREATION: [&str; 2] = ["cannot create", "cannot touch"];
+const CREATION: [&str; 3] = ["cannot create", "cannot touch", "cannot move"];
 const UNREACHABLE: [&str; 4] = ["refused", "timed out", "not permitted", "failed to connect"];
 const QUOTES: [char; 5] = ['\'', '"', '`', '‘', '’'];
 /// Only the node's owner can put links there.
@@ -75,9 +77,7 @@ impl Visibility {
         let lower = line.to_lowercase();
         let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
         if has(&["read-only file system"]) {
-            // The first path may be that of the program.
-            let path = words(line).into_iter().rfind(|word| word.starts_with('/'));
-            return Some(self.not_writable(&path.map(Path::new).map(resolve).unwrap_or_default()));
+            return Some(self.not_writable());
         }
         if has(&["address already in use", "eaddrinuse"]) {
             return Some("they cannot bind ports that its owners or other tasks use; request some with --ports, and listen on $PORT0".to_owned());
@@ -86,14 +86,19 @@ impl Visibility {
             return Some(closed_port(port_in(&lower).unwrap_or("PORT")));
         }
         let words = words(line).into_iter().filter(|_| has(&MISSING));
-        let mut paths = words.map(|word| PathBuf::from_iter(&resolve(Path::new(word))));
+        let mut paths = words.map(|word| without_dots(&resolve(Path::new(word))));
         let (hidden, path) = paths.find_map(|path| Some((self.hiding(&path)?, path)))?;
+        if hidden.ends_with("headroom") {
+            return Some("they cannot read Headroom's keys and settings".to_owned());
+        }
         if has(&CREATION) {
-            return Some(self.not_writable(path.parent()?));
+            return Some(self.not_writable());
         }
         // A program needs the files beside it. Other directories may hold what the owner would not show.
-        let depth = if path.starts_with("/opt") { 3 } else { usize::MAX };
-        let needed: PathBuf = path.components().take(depth).collect();
+        let is_program = path.starts_with("/opt") && path.iter().any(|name| name == "bin");
+        let depth = if is_program { 3 } else { usize::MAX };
+        let is_literal = |name: &&OsStr| !name.to_string_lossy().contains(['*', '?', '[']);
+        let needed: PathBuf = path.iter().take(depth).take_while(is_literal).collect();
         Some(format!(
             "{} is hidden from them; send {} with the job, or {}",
             hidden.display(),
@@ -102,12 +107,13 @@ impl Visibility {
         ))
     }
 
-    fn not_writable(&self, path: &Path) -> String {
+    /// It names no directory: the one in the error may be the owner's, above the one that the task wants.
+    fn not_writable(&self) -> String {
         let shared: String =
             self.writable.iter().map(|path| format!(", {}", path.display())).collect();
         format!(
-            "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}",
-            advice_for_path("writable_paths", &narrowed(path))
+            "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}, with a directory for your files",
+            advice_for_path("writable_paths", Path::new("DIRECTORY"))
         )
     }
 
@@ -136,6 +142,18 @@ fn words(line: &str) -> Vec<&str> {
         }
     }
     words
+}
+
+fn without_dots(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for step in path.components() {
+        if step == Component::ParentDir {
+            plain.pop();
+        } else {
+            plain.push(step);
+        }
+    }
+    plain
 }
 
 /// Owners paste the advice, so it never names a directory that many services or people share, such as `/srv`.
@@ -230,18 +248,12 @@ mod tests {
         for (errors, words) in [
             ("touch: cannot touch '/srv/x': Read-only file system", "/dev/shm, /home/shared;"),
             (
-                "/bin/sh: cannot create /srv/x: Read-only file system",
-                r#"writable_paths = ["/srv/x"]"#,
+                "mkdir: cannot create directory ‘/srv/shop’: Read-only file system",
+                r#"["DIRECTORY"]"#,
             ),
-            (
-                "mkdir: cannot create directory ‘/var/cache’: Read-only file system",
-                "cache/DIRECTORY",
-            ),
-            (
-                "mkdir: cannot create directory ‘/data’: Read-only file system",
-                r#"["/data/DIRECTORY"]"#,
-            ),
-            ("touch: cannot touch '/home/a/b': No such file", r#"writable_paths = ["/home/a"]"#),
+            ("touch: cannot touch '/home/a/b': No such file", "writable_paths"),
+            ("cat: '/home/a/*.csv': No such file", r#"readable_paths = ["/home/a"]"#),
+            ("cat: /opt/a/b/../key: No such file", r#"readable_paths = ["/opt/a/key"]"#),
             ("cat: '/home/my data/a': No such file", r#"readable_paths = ["/home/my data/a"]"#),
             ("ls: cannot access '/home': No such file", r#"["/home/DIRECTORY"]"#),
             ("cannot fetch file:///home/a: not found", "send /home/a with"),

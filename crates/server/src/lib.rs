@@ -17,6 +17,7 @@ pub mod log;
 pub mod mesos;
 pub mod origin;
 pub mod ownership;
+pub mod private_variables;
 pub mod redaction;
 pub mod registry_login;
 pub mod route;

@@ -30,6 +30,8 @@ class Folder:
             tops = [Path(), *(top for top in tops if not (self._root / top).is_symlink())]
             for path in [top / it for top in tops for it in tracked_despite_rules(self._root / top)]:
                 self._paths.update(it for it in (path, *path.parents[:-1]) if os.path.lexists(self._root / it))
+                if is_repository(self._root / path) and not (self._root / path).is_symlink():
+                    self._paths.update(path / it for it in Folder(self._root / path, is_checkout=True)._paths)
 
     def combine_with(self, is_uploaded: Callable[[Path], bool]) -> list[str]:
         """Drops the links in whose place uploads go, and says what the task will lack in spite of those."""

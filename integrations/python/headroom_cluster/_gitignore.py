@@ -10,7 +10,8 @@ from pathlib import Path
 from . import _glob
 
 # They come last, so a `!` in any of Git's files sends them.
-USUAL_SECRETS = (".env", ".env.*", ".ssh", ".aws", ".netrc", ".git-credentials")
+SIGN_IN = ("**/.config/headroom", "**/headroom/member.key", "**/headroom/python.json")
+USUAL_SECRETS = (".env", ".env.*", ".ssh", ".aws", ".netrc", ".git-credentials", *SIGN_IN)
 
 
 @dataclass(frozen=True)

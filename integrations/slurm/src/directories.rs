@@ -59,6 +59,12 @@ impl Needs {
             // An image brings its own.
             .filter(|_| spec.image.is_empty())
             .filter_map(|name| fs::canonicalize(spec.environment.get(&Bytes::of(name))?.get()).ok())
+            // The Python of a virtual environment is a link to another installation.
+            .flat_map(|dir| {
+                let python = fs::canonicalize(dir.join("bin/python")).ok();
+                let base = python.and_then(|python| Some(python.parent()?.parent()?.to_owned()));
+                [dir].into_iter().chain(base)
+            })
             .filter(is_elsewhere);
         let (environment, site_environment): (Vec<_>, Vec<_>) =
             environments.partition(|dir| is_in_home(dir));

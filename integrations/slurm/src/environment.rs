@@ -2,6 +2,7 @@
 
 use crate::spec::Bytes;
 use headroom_proto::jobs::SECRETS_VARIABLE;
+use headroom_server::private_variables::is_own_secret;
 use std::{collections::BTreeMap, env, ffi::OsString};
 
 pub(crate) type Environment = BTreeMap<OsString, OsString>;
@@ -94,9 +95,9 @@ pub(crate) fn secret_names() -> Vec<String> {
 /// What `--export` passes on of this process's variables. Each node gets the values of secrets from the allocator.
 pub(crate) fn export_own(list: &str) -> Environment {
     let mut exported = export(list, &without_parent_job(env::vars_os().collect()));
-    for name in secret_names() {
-        exported.remove(&OsString::from(name));
-    }
+    let passed_on = secret_names();
+    let is_secret = |name: &str| is_own_secret(name) || passed_on.iter().any(|it| it == name);
+    exported.retain(|name, _| !name.to_str().is_some_and(is_secret));
     exported
 }
 

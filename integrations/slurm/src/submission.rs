@@ -33,6 +33,7 @@ use headroom_proto::{
         Resources, SubmitJobRequest, TaskInfo, Wanted,
     },
 };
+use headroom_server::private_variables::SIGN_IN_DIR_VARIABLE;
 use nix::sys::stat::{Mode, umask};
 use std::{env, time::Instant};
 use uuid::Uuid;
@@ -373,6 +374,12 @@ fn unique_name(name: &str) -> String {
     format!("slurm-{plain}-{:010x}", Uuid::new_v4().as_u64_pair().1 & 0xff_ffff_ffff)
 }
 
+/// `None`: it is at its usual place, which nodes know.
+fn sign_in_dir() -> Option<String> {
+    let dir = std::path::Path::new(&env::var_os("XDG_CONFIG_HOME")?).join("headroom");
+    dir.canonicalize().ok()?.into_os_string().into_string().ok()
+}
+
 fn framework(
     request: &Request,
     spec: &JobSpec,
@@ -384,6 +391,7 @@ fn framework(
         .into_iter()
         .filter(|(_, lines)| !lines.is_empty())
         .map(|(name, lines)| (name.to_owned(), lines))
+        .chain(sign_in_dir().map(|dir| (SIGN_IN_DIR_VARIABLE.to_owned(), dir)))
         .collect();
     let summary = &spec.summary;
     let last_rank = Some(summary.other_nodes).filter(|count| *count > 0);

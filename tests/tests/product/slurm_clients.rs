@@ -38,7 +38,12 @@ fn cluster_with(variable: &str, node_cpus: u32) -> ReferenceCluster {
     cluster.join_both("");
     cluster.login.shell("ann").out(
             "cp -r /usr/local/src/clients project; mkdir project/started data; for n in 1 2 3 4; do echo $n > data/$n; done
-            echo 'cd project; export VIRTUAL_ENV=~/venv PATH=~/venv/bin:$PATH PYTHONPATH=$PWD' >> .profile");
+            echo 'cd project; export VIRTUAL_ENV=~/venv PATH=~/scripts:~/venv/bin:$PATH PYTHONPATH=$PWD' >> .profile");
+    // Its scripts name the place where it was installed, which no node shows.
+    cluster.login.shell("ann").out(
+        "mkdir ~/scripts; for script in $(find ~/venv/bin -name '*.py'); do
+            sed \"1c #!$HOME/venv/bin/python\" $script | install /dev/stdin ~/scripts/${script##*/}; done",
+    );
     cluster
 }
 

@@ -13,7 +13,7 @@ use crate::{
     cgroup::Class, config::Config, runtime::supervisor::TaskUser, sys::mount_api::can_isolate,
 };
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
-use headroom_server::isolation_hint::Visibility;
+use headroom_server::{isolation_hint::Visibility, private_variables::SIGN_IN_DIR_VARIABLE};
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -23,6 +23,8 @@ use std::{
 };
 use tracing::warn;
 
+/// Each task has its own.
+const PRIVATE_DIRS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 /// Hidden from every isolated task. `/run` has the sockets of the node's services.
 const ALWAYS_HIDDEN: [&str; 5] = ["/home", "/root", "/run", "/var/run", "/etc/headroom"];
 /// Where `headroom join` keeps a person's key, which has more rights than their jobs and does not expire with them.
@@ -74,6 +76,19 @@ impl Isolation {
         self.writable_paths.iter().chain(&self.granted_home).chain(&self.granted_dir)
     }
 
+    /// Hides its user's key in each directory that it shares with the node. `named`: where its submitter has the key.
+    fn hide_sign_in(&mut self, named: Option<PathBuf>) {
+        let homes = self.granted_home.iter().chain(&self.granted_dir).chain(&self.account_home);
+        let is_plain = |dir: &PathBuf| !dir.iter().any(|name| name == "..");
+        let mut dirs: Vec<_> =
+            homes.map(|home| home.join(KEY_DIR_IN_HOME)).chain(named.filter(is_plain)).collect();
+        let open = || self.shared().chain(self.readable_paths.iter().flatten());
+        dirs.retain(|dir| open().any(|above| dir != above && dir.starts_with(above)));
+        dirs.sort();
+        dirs.dedup();
+        self.hidden_paths.extend(dirs);
+    }
+
     /// All that the task can read, apart from where it may write. `None`: whatever it sees.
     pub(crate) fn readable_dirs(&self) -> Option<Vec<PathBuf>> {
         let listed = self.readable_paths.as_ref()?.iter().cloned();
@@ -95,6 +110,15 @@ impl Isolation {
             writable: self.shared().cloned().collect(),
         }
     }
+
+    /// For explaining failures. The task's own directories are in hidden ones, and no setting adds a file to them.
+    pub(crate) fn visibility_with_own_dirs(&self, state_dir: &Path) -> Visibility {
+        let mut visibility = self.visibility();
+        visibility.readable.extend(PRIVATE_DIRS.map(PathBuf::from));
+        visibility.readable.push(state_dir.to_owned());
+        visibility.readable.extend(state_dir.canonicalize().ok().filter(|real| real != state_dir));
+        visibility
+    }
 }
 
 /// The node's rule for isolating tasks.
@@ -104,6 +128,7 @@ pub(crate) struct IsolationPolicy {
     /// What the settings say. [`system_files::hide_others`] completes it at each launch.
     isolation: Isolation,
     grants: DirectoryGrants,
+    state_dir: PathBuf,
     has_remote_allocator: bool,
     /// False if the node is known to lack something that isolation needs.
     pub(crate) is_enforceable: bool,
@@ -118,6 +143,7 @@ impl IsolationPolicy {
             scope: Scope::of(config),
             isolation: config.isolation_of_tasks(),
             grants: DirectoryGrants::new(config),
+            state_dir: config.state_dir.clone(),
             has_remote_allocator: config.has_remote_allocator,
             is_enforceable: true,
         }
@@ -134,7 +160,10 @@ impl IsolationPolicy {
         };
         let present = &self.isolation;
         let mut hidden_by_settings = present.hidden_paths.iter().skip(ALWAYS_HIDDEN.len());
-        hidden_by_settings.any(|path| !earlier.hidden_paths.contains(path))
+        let is_closed = |dir: &PathBuf| self.grants.is_open(dir) == Some(false);
+        earlier.granted_home.is_some() && !self.grants.shares_homes
+            || earlier.granted_home.iter().chain(&earlier.granted_dir).any(is_closed)
+            || hidden_by_settings.any(|path| !earlier.hidden_paths.contains(path))
             || earlier.writable_paths.iter().any(|path| !present.writable_paths.contains(path))
             || earlier
                 .readable_paths
@@ -189,6 +218,7 @@ impl IsolationPolicy {
     fn apply_to_lent(&self, spec: &mut ContainerSpec, launcher: Launcher) {
         let proof = spec.env.remove(local_proof::VARIABLE).filter(|_| self.scope != Scope::Strict);
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
+        let sign_in_dir = spec.env.remove(SIGN_IN_DIR_VARIABLE).map(PathBuf::from);
         let home_grants =
             spec.env.remove(HOME_GRANTS_VARIABLE).filter(|_| self.grants.shares_homes);
         if spec.class != Class::Revocable || spec.docker.is_some() || !self.isolates(launcher) {
@@ -205,14 +235,14 @@ impl IsolationPolicy {
             // Between two mounts, files could be neither renamed nor linked.
             let is_apart = |dir: &PathBuf| !home.as_ref().is_some_and(|home| dir.starts_with(home));
             isolation.granted_dir = self.grants.verify(&grants, uid).filter(is_apart);
-            isolation.hidden_paths.extend(home.iter().map(|home| home.join(KEY_DIR_IN_HOME)));
             isolation.granted_home = home;
             isolation.account_home = User::from_uid(uid).ok().flatten().map(|user| user.dir);
             isolation
                 .hidden_paths
                 .extend(isolation.account_home.clone().filter(|home| is_home_of_person(uid, home)));
+            isolation.hide_sign_in(sign_in_dir);
         }
-        spec.env.extend(isolation.visibility().variables());
+        spec.env.extend(isolation.visibility_with_own_dirs(&self.state_dir).variables());
         spec.isolation = Some(isolation);
     }
 }
@@ -291,7 +321,7 @@ impl Config {
 
 fn shows(mut isolation: Isolation, path: &Path) -> bool {
     system_files::hide_others(&mut isolation);
-    isolation.hidden_paths.extend(["/tmp", "/var/tmp", "/dev/shm"].map(PathBuf::from));
+    isolation.hidden_paths.extend(PRIVATE_DIRS.map(PathBuf::from));
     isolation.visibility().hiding(path).is_none()
 }
 

@@ -7,6 +7,7 @@ mod gang;
 mod inputs;
 mod requirements;
 
+use crate::runtime::containers::Layout;
 use headroom_server::isolation_hint::follow_program;
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -268,16 +269,18 @@ impl Watch {
         let (Some(isolation), Some(pipes)) = (&self.launch.spec.isolation, &mut self.pipes) else {
             return;
         };
+        let Some(layout) = Layout::of_container(&self.dir) else { return };
+        let visibility = isolation.visibility_with_own_dirs(layout.state());
         match &mut self.outcome {
             Some(Outcome::NotStarted(reason)) => {
-                if let Some(hint) = isolation.visibility().hint(reason, follow_program) {
+                if let Some(hint) = visibility.hint(reason, follow_program) {
                     *reason = format!("{reason}; {hint}");
                 }
             }
             Some(Outcome::Exited(code)) if *code != 0 && !self.ending.is_requested() => {
                 pipes.finish();
                 let (errors, mut output) = pipes.last_errors(self.launch.spec.one_output);
-                if let Some(hint) = isolation.visibility().hint(&errors, follow_program) {
+                if let Some(hint) = visibility.hint(&errors, follow_program) {
                     let _ = output.write_all(format!("headroom: {hint}\n").as_bytes());
                 }
             }

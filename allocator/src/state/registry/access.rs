@@ -120,12 +120,18 @@ fn keep_revocations(restored: &mut Content, replaced: &Content) {
 
 /// A secret that was deleted or replaced must not come back. Only owners whom `replaced` does not know get the backup's.
 fn keep_secrets(restored: &mut Content, replaced: &Content) {
-    let known = replaced.records.iter().filter_map(|record| match record {
-        Record::Grant(name, _) => Some(name),
-        Record::Secret(id, _) => Some(&id.owner),
-        _ => None,
-    });
-    let known: BTreeSet<_> = known.collect();
+    let owners = |content: &Content| {
+        let owners = content.records.iter().filter_map(|record| match record {
+            Record::Grant(name, _) => Some(name.clone()),
+            Record::Secret(id, _) => Some(id.owner.clone()),
+            _ => None,
+        });
+        owners.collect::<BTreeSet<_>>()
+    };
+    let in_backup = owners(restored);
+    let mut known = owners(replaced);
+    // A name that the backup lacks is free again, and its next holder must not get them.
+    known.retain(|owner| in_backup.contains(owner) || owner.starts_with("user:"));
     take_from_replaced(
         restored,
         replaced,
@@ -232,7 +238,11 @@ mod tests {
         let secret = |id, value| format!(r#"secret/{id} {{"sealed":"{value}","since_s":1}}"#);
         let backup = ["ann/DELETED", "bob/KEY", "lost/KEY"].map(|id| secret(id, "old"));
         let mut restored = content(&backup.each_ref().map(String::as_str));
-        let replaced = content(&[r#"grant/ann {"viewer":true}"#, &secret("bob/KEY", "new")]);
+        let replaced = content(&[
+            r#"grant/ann {"viewer":true}"#,
+            &secret("bob/KEY", "new"),
+            &secret("later/KEY", "new"),
+        ]);
         reconcile(&mut restored, &replaced, 5);
         assert!(restored.values.keys().eq(["secret/bob/KEY", "secret/lost/KEY"]));
         assert_eq!(restored.values["secret/bob/KEY"], replaced.values["secret/bob/KEY"]);

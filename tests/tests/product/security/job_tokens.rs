@@ -87,3 +87,20 @@ fn a_lent_job_starts_no_task_that_would_read_its_users_files() {
     let by_manager = format!("headroom run --revocable --manage-jobs {read}");
     assert_eq!(cluster.laptop.shell("ann").out(&by_manager), "private");
 }
+
+#[test]
+fn a_lent_slurm_job_does_not_find_its_users_key() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.join(0, "");
+    let find = "srun sh -c 'ls -d xdg; find . -name member.key -path \"*$0*\"'";
+    let ann = cluster.login.shell("ann");
+    ann.out("cp -a .config xdg");
+    assert_eq!(ann.out(&format!("XDG_CONFIG_HOME=~/xdg {find} /")), "xdg");
+    ann.out("mkdir project; cd project; sbatch --wrap 'touch started; sleep 600'");
+    ann.until("ls project/started");
+
+    cluster.join(0, "share_homes = false");
+    let ann = cluster.login.shell("ann");
+    ann.until("headroom inspect 2 | grep 'no longer allow it'; scancel 2");
+    assert_eq!(ann.out(&format!("{find} .config")), "xdg");
+}

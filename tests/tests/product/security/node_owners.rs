@@ -52,12 +52,22 @@ fn no_task_reads_any_of_thirty_secrets_of_the_owner() {
         assert_eq!(found, expected, "{who}");
     }
     ann.fails("headroom run --uri file:///srv/shop/.env true", "/srv is hidden");
-    ann.fails("headroom run cat /opt/app/settings.yml", "`readable_paths = [\"/opt/app\"]`");
-    ann.fails("headroom run touch /srv/out", "`writable_paths = [\"/srv/out\"]`");
+    ann.fails(
+        "headroom run cat /opt/app/settings.yml",
+        "`readable_paths = [\"/opt/app/settings.yml\"]`",
+    );
+    ann.fails("headroom run touch /srv/out", "`writable_paths = [\"DIRECTORY\"]`");
     cluster.nodes[0]
         .shell("root")
         .out("mount -t tmpfs own /usr/local/bin; ln -s /opt/app/settings.yml /usr/local/bin/app");
-    ann.fails("headroom run app", "`readable_paths = [\"/opt/app\"]`");
+    ann.fails("headroom run app", "/opt is hidden");
+    let own_files = "sh -c 'cat $PWD/missing ~/missing /var/tmp/missing /dev/shm/missing'";
+    for (shell, command) in
+        [(ann, "headroom run"), (cluster.login.shell("ann"), "cd project; srun")]
+    {
+        let errors = shell.run(&format!("{command} {own_files}")).err;
+        assert!(errors.contains("shm/missing") && !errors.contains("isolates"), "{errors}");
+    }
     let connect = "headroom run bash -c ': < /dev/tcp/127.0.0.1/7001'";
     ann.fails(connect, "`allowed_host_ports = [7001]`");
     let doctor = "headroom doctor --agent-config agent.toml --state-dir state";
@@ -77,6 +87,10 @@ fn a_slurm_job_does_not_run_without_its_hidden_environment() {
     cluster.login.shell("root").out("mkdir /mnt/conda");
     let submit = "mkdir -p project; cd project; CONDA_PREFIX=/mnt/conda srun ls -d /mnt/conda";
     cluster.login.shell("ann").fails(submit, "`readable_paths = [\"/mnt/conda\"]`");
+    cluster.login.shell("root").out("install -D /bin/true /mnt/conda/bin/python");
+    let in_venv =
+        "mkdir -p venv/bin; ln -s /mnt/conda/bin/python venv/bin; VIRTUAL_ENV=~/venv srun true";
+    cluster.login.shell("ann").fails(in_venv, "`readable_paths = [\"/mnt/conda\"]`");
     cluster.join(0, "readable_paths = ['/mnt/conda']");
     assert_eq!(cluster.login.shell("ann").out(submit), "/mnt/conda");
 }

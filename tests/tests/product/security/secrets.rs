@@ -22,6 +22,8 @@ fn a_secret_is_in_no_record_log_backup_or_answer() {
          headroom run -n array --secret KEY --array 1-9 --wait -o out sh -c 'test ${{#KEY}} = 27 > out'
          headroom run -d -n running --secret KEY -e CONTROL=control-of-the-search sleep 600
          cat > inner <<'END'\n#!/bin/sh\nsrun {CHECK}\nEND
+         headroom run --secret KEY sh -c 'HEADROOM_SECRETS= headroom run --env-all true'
+         HEADROOM_SECRETS=KEY sbatch -W --wrap 'HEADROOM_SECRETS= sbatch -W --wrap true'
          HEADROOM_SECRETS=KEY sbatch -W -N 2 --wrap 'sh inner && sbatch -W inner'"
     ));
     assert_eq!(ann.out("headroom exec running printenv KEY"), MARKER);
@@ -38,7 +40,7 @@ fn a_secret_is_in_no_record_log_backup_or_answer() {
          for job in plain array running; do for how in inspect why; do headroom $how ann/$job --json; done; done
          for command in 'ps --all' 'job list --all' events status frameworks members; do headroom $command --json; done
          headroom token create reader --operator > token; headroom ca > ca
-         for path in state tasks metrics v1/jobs?all=true v1/jobs/{{1..5}}?with_specification=true v1/events; do
+         for path in state tasks metrics v1/jobs?all=true v1/jobs/{{1..9}}?with_specification=true v1/events; do
             curl -sf --cacert ca -u reader:$(cut -d '\"' -f 8 token) https://{address}/$path; done"
     ));
     let mut places =
