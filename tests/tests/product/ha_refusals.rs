@@ -75,10 +75,11 @@ fn credentials_keep_others_out_and_stay_secret() {
     assert!(error.contains("not authorized") && error.contains("credentials"), "{error}");
     assert!(!error.contains("simsim"), "{error}");
     assert!(ensemble.refused(&url).contains("or the URL's password"));
-    // Anyone may read who leads, but not the registry.
+    // Anyone may read who leads, but not the records.
     let client = ensemble.client("headroom");
     assert!(ensemble.runtime.block_on(client.list_children("/")).is_ok());
-    assert!(ensemble.runtime.block_on(client.get_data(META)).is_err());
+    let records = ensemble.runtime.block_on(client.list_children(&format!("{META}/records")));
+    assert_eq!(records, Err(zookeeper_client::Error::NoAuth));
 
     let config = format!("registry = {:?}\n", with("me:sesame").replace("/headroom", "//"));
     let config = ensemble.workspace.write("wrong.toml", &config);
