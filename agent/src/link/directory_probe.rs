@@ -91,6 +91,10 @@ impl DirectoryProber {
         let Some(grants) = self.isolation.grants(launcher) else { return Ok(access) };
         let problem = match grants.is_open(&real) {
             Some(true) => "",
+            Some(false) if grants.is_of_agent(&real) => {
+                let lent_problem = "it is in a task's sandbox, which no other task sees".to_owned();
+                return Ok(DirectoryAccess { lent_problem, ..access });
+            }
             Some(false) => "the node hides it from lent tasks",
             None if directory.is_home && !grants.shares_homes => "the node has share_homes = false",
             None if marker_owner == Some(uid) => {

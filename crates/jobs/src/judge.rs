@@ -114,6 +114,9 @@ fn of_program(attempt: &Attempt, spec: &TaskSpec, findings: Findings) -> Verdict
         Reason::HealthCheck if !has_exited_with_0 => Failure::HealthCheck,
         _ if attempt.cause == Some(Cause::DiskLimit) => Failure::DiskLimit,
         _ if died_by(spec.time_limit_signal) => Failure::TimeLimit,
+        _ if died_by(spec.start_failure_signal) && findings.has_untried_node => {
+            return Verdict::Interrupted(Interruption::NodeUnsuitable);
+        }
         _ if died_by(spec.start_failure_signal) => Failure::CannotStart,
         _ if died_by(spec.requeue_signal) => return Verdict::Interrupted(Interruption::Requeued),
         _ if attempt.usage.memory_kills > 0 => Failure::MemoryLimit,

@@ -13,12 +13,23 @@ use std::{
 const HIDDEN_VARIABLE: &str = "HEADROOM_HIDDEN_PATHS";
 const READABLE_VARIABLE: &str = "HEADROOM_READABLE_PATHS";
 const WRITABLE_VARIABLE: &str = "HEADROOM_WRITABLE_PATHS";
+/// Each isolated task has its own.
+pub const PRIVATE_DIRS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 /// As many as the kernel follows.
 const MAX_LINKS: usize = 40;
 
 /// The kernel's errors for what is hidden, as C, Python, Go and Java print them, in lower case.
-const MISSING: [&str; 6] =
-    ["unable to open", "no such file", "not found", "nonexistent", "permission denied", "can't cd"];
+const MISSING: [&str; 9] = [
+    "unable to open",
+    "couldn't open",
+    "no such file",
+    "nosuchfile",
+    "does not exist",
+    "not found",
+    "nonexistent",
+    "permission denied",
+    "can't cd",
+];
 const CREATION: [&str; 3] = ["cannot create", "cannot touch", "cannot move"];
 const UNREACHABLE: [&str; 4] = ["refused", "timed out", "not permitted", "failed to connect"];
 const QUOTES: [char; 5] = ['\'', '"', '`', '‘', '’'];
@@ -100,7 +111,7 @@ impl Visibility {
         let is_literal = |name: &&OsStr| !name.to_string_lossy().contains(['*', '?', '[']);
         let needed: PathBuf = path.iter().take(depth).take_while(is_literal).collect();
         Some(format!(
-            "{} is hidden from them; send {} with the job, or {}",
+            "{} is hidden from them; send {} with the job, or {}; writing there needs `writable_paths`",
             hidden.display(),
             path.display(),
             advice_for_path("readable_paths", &narrowed(&needed))
@@ -115,6 +126,15 @@ impl Visibility {
             "they can write only to $HOME, /tmp, /var/tmp, /dev/shm{shared}; {}, with a directory for your files",
             advice_for_path("writable_paths", Path::new("DIRECTORY"))
         )
+    }
+
+    /// Whether this process finds nothing, or only a stand-in, where its node may have this directory.
+    #[must_use]
+    pub fn withholds(&self, dir: &Path) -> bool {
+        let real = follow_links(dir);
+        let is_private = PRIVATE_DIRS.iter().any(|private| real == Path::new(private));
+        let is_hidden = self.hiding(&real).is_some_and(|hidden| *hidden == real || !real.exists());
+        is_hidden || is_private && !self.writable.contains(&real)
     }
 
     /// The hidden directory that a path is in.
@@ -166,7 +186,9 @@ fn narrowed(path: &Path) -> PathBuf {
 
 fn closed_port(port: &str) -> String {
     let advice = advice("allowed_host_ports", port);
-    format!("they cannot reach its local services or the tasks of other people; {advice}")
+    format!(
+        "they cannot reach its local services or the tasks of other people; for a service, {advice}"
+    )
 }
 
 /// Names the line of `agent.toml` that opens a path.
@@ -256,6 +278,9 @@ mod tests {
             ("cat: /opt/a/b/../key: No such file", r#"readable_paths = ["/opt/a/key"]"#),
             ("cat: '/home/my data/a': No such file", r#"readable_paths = ["/home/my data/a"]"#),
             ("ls: cannot access '/home': No such file", r#"["/home/DIRECTORY"]"#),
+            ("java.nio.file.NoSuchFileException: /home/a", "send /home/a with"),
+            ("curl: (37) Couldn't open file /home/a", "send /home/a with"),
+            ("fatal: repository '/home/a' does not exist", "send /home/a with"),
             ("cannot fetch file:///home/a: not found", "send /home/a with"),
             ("Failed to connect to 127.0.0.1 port 81 after 0 ms: Couldn't connect", "ports = [81]"),
             ("sock.connect(sa)\nPermissionError: [Errno 1] Operation not permitted", "[PORT]"),

@@ -21,6 +21,8 @@ pub(crate) struct Needs {
     pub(crate) output_dirs: Vec<String>,
     /// The active environment of Python or Conda, if it is in neither, as in `/opt`.
     pub(crate) environment_dir: Option<String>,
+    /// All directories of output files and active environments outside of the working directory.
+    pub(crate) other_dirs: Vec<String>,
     /// This machine's name, if the script has its address, as the workers of Dask and Parsl do.
     pub(crate) calls_back_to: Option<String>,
 }
@@ -75,6 +77,7 @@ impl Needs {
                 is_in_home(Path::new(&spec.directory)).then_some(InHome::WorkingDirectory)
             }
         };
+        let other_dirs = [&dirs[..], &environment, &site_environment].concat();
         dirs.retain(|dir| !is_in_home(dir));
         let calls_back = spec
             .script
@@ -92,6 +95,7 @@ impl Needs {
                 .into_iter()
                 .find(|dir| !dir.starts_with("/usr"))
                 .and_then(text),
+            other_dirs: other_dirs.into_iter().filter_map(text).collect(),
             calls_back_to: nix::unistd::gethostname()
                 .ok()
                 .filter(|_| calls_back)

@@ -153,7 +153,7 @@ fn outcome(attempt: &TaskAttempt) -> (State, (i32, i32)) {
         (TaskState::Failed, ..) if attempt.memory_kills > 0 => {
             (State::OutOfMemory, (0, OUT_OF_MEMORY))
         }
-        (.., Some(signal)) if signal == spec::NO_OUTPUT_FILE as i32 => {
+        (.., Some(signal)) if signal == spec::CANNOT_START as i32 => {
             (State::Failed, (0, NO_OUTPUT_FILE))
         }
         (.., Some(signal @ 1..)) => (State::Failed, (0, signal)),
@@ -379,7 +379,7 @@ impl Row {
             }
             State::Pending if self.position.as_ref().is_some_and(|it| !it.is_next) => "Priority",
             State::Pending if record.state() == JobState::Scheduled => "BeginTime",
-            State::Pending => "Resources",
+            State::Pending if self.position.is_some() => "Resources",
             State::Failed => "NonZeroExitCode",
             State::Timeout => "TimeLimit",
             State::OutOfMemory => "OutOfMemory",

@@ -40,7 +40,7 @@ pub(crate) const KILL_WAIT_S: u64 = 30;
 
 /// The runner kills itself with one of these, to report what no exit code can: the script may use all 256.
 pub(crate) const TIMED_OUT: Signal = Signal::SIGALRM;
-pub(crate) const NO_OUTPUT_FILE: Signal = Signal::SIGIO;
+pub(crate) const CANNOT_START: Signal = Signal::SIGIO;
 pub(crate) const REQUEUE: Signal = Signal::SIGVTALRM;
 /// Tells the runner that a drain or a move is near. A process without a handler ignores it.
 pub(crate) const STOPS_SOON: Signal = Signal::SIGURG;
@@ -160,6 +160,9 @@ pub(crate) struct JobSpec {
     /// The script's file.
     pub(crate) command: String,
     pub(crate) directory: String,
+    /// Those of its output files and its active environments. It starts on no node that hides one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) needed_dirs: Vec<String>,
     pub(crate) environment: BTreeMap<Bytes, Bytes>,
     /// The environment begins with that of a login shell on the node.
     pub(crate) is_login: bool,

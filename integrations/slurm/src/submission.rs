@@ -189,6 +189,7 @@ pub(crate) async fn submit(
 ) -> Result<JobRecord, Error> {
     let earlier = dependencies(cluster, options, &spec.summary).await?;
     let needs = Needs::of(&spec, options);
+    spec.needed_dirs.clone_from(&needs.other_dirs);
     let (nodes, mut placement) = place(cluster, request, &needs).await?;
     request.warnings.append(&mut placement.warnings);
     request.warnings.extend(job::warnings(&request.shape, &placement.layout));
@@ -445,7 +446,7 @@ fn framework(
         no_requeue: request.no_requeue,
         requeue_signal: spec::REQUEUE as i32,
         time_limit_signal: spec::TIMED_OUT as i32,
-        start_failure_signal: spec::NO_OUTPUT_FILE as i32,
+        start_failure_signal: spec::CANNOT_START as i32,
         with_job_variables: true,
         has_default_memory: request.shape.memory.is_none(),
         holds_request: request.shape.is_exclusive,

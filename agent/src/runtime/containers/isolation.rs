@@ -13,7 +13,10 @@ use crate::{
     cgroup::Class, config::Config, runtime::supervisor::TaskUser, sys::mount_api::can_isolate,
 };
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
-use headroom_server::{isolation_hint::Visibility, private_variables::SIGN_IN_DIR_VARIABLE};
+use headroom_server::{
+    isolation_hint::{PRIVATE_DIRS, Visibility},
+    private_variables::SIGN_IN_DIR_VARIABLE,
+};
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -23,8 +26,6 @@ use std::{
 };
 use tracing::warn;
 
-/// Each task has its own.
-const PRIVATE_DIRS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 /// Hidden from every isolated task. `/run` has the sockets of the node's services.
 const ALWAYS_HIDDEN: [&str; 5] = ["/home", "/root", "/run", "/var/run", "/etc/headroom"];
 /// Where `headroom join` keeps a person's key, which has more rights than their jobs and does not expire with them.

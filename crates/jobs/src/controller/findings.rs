@@ -39,13 +39,16 @@ pub(super) fn judge_current(
         Reason::KilledByFramework => MIN_PEER_PAUSE_MS,
         _ => MIN_PAUSE_MS,
     };
+    let has_not_started = attempt.reason == Reason::LaunchFailed
+        || attempt.signal.is_some()
+            && attempt.signal == job.spec().task(position).start_failure_signal;
     let findings = Findings {
         memory,
         was_frozen: frozen_ms(attempt) >= min_pause_ms && !job.spec().task(position).no_requeue,
         has_peers: job.spec().gang.is_some() && is_wanted,
         is_killed_only_for_drain: is_wanted && job.spec().hands_over(),
         was_starved: was_starved(job, attempt),
-        has_untried_node: attempt.reason == Reason::LaunchFailed
+        has_untried_node: has_not_started
             && job.tasks.get(position).unstartable_on.len() + 1 < MAX_UNSTARTABLE_ON
             && nodes::has_other(job, cx, position, &attempt.hostname),
         ..Findings::default()

@@ -114,6 +114,9 @@ fn a_failed_start_counts_once_no_other_node_is_left() {
     let untried = Findings { has_untried_node: true, ..Findings::default() };
     assert_eq!(judge(&unstarted, &TaskSpec::default(), untried), Interrupted(I::NodeUnsuitable));
     assert_eq!(plain(&unstarted), Failed(F::CannotStart));
+    let refused = Attempt { signal: Some(29), ..reported(S::Failed, R::CommandFailed) };
+    let spec = TaskSpec { start_failure_signal: Some(29), ..TaskSpec::default() };
+    assert_eq!(judge(&refused, &spec, untried), Interrupted(I::NodeUnsuitable));
     let no_space = Attempt { cause: Some(Cause::NoSpace), ..unstarted.clone() };
     assert_eq!(plain(&no_space), Interrupted(I::NodeNotReady));
     let no_program = Attempt { exit_code: Some(127), ..unstarted };

@@ -1,10 +1,12 @@
 //! Says whether a job has failed because its node isolates it. The node's supervisor does that for other tasks, but
 //! does not see a job's own error file.
 
-use headroom_server::isolation_hint::{Visibility, follow_links};
+use crate::{error::Error, spec::JobSpec};
+use headroom_server::isolation_hint::{Visibility, advice_for_path, follow_links};
 use std::{
-    fs::File,
+    fs::{self, File},
     os::{fd::AsRawFd as _, unix::fs::FileExt as _},
+    path::Path,
 };
 
 const TAIL_BYTES: u64 = 16 << 10;
@@ -13,6 +15,25 @@ const NO_USER_NAMESPACE: [&str; 2] = ["create user namespace", "unshare user nam
 const CONTAINER_HINT: &str = "this node isolates lent tasks, so they cannot create user namespaces, which Apptainer and \
     Enroot need; no administrator has to act: use `srun --container-image IMAGE`, or in Nextflow \
     `clusterOptions '--container-image=IMAGE'`";
+
+/// A node may have lost or closed a directory since the submission. Without its environment or the directory of its
+/// output, a job could succeed with a wrong result or none.
+pub(super) fn check_directories(spec: &JobSpec) -> Result<(), Error> {
+    let visibility = Visibility::of_this_task();
+    let is_withheld =
+        |dir: &str| visibility.as_ref().is_some_and(|it| it.withholds(Path::new(dir)));
+    let others = spec.needed_dirs.iter().map(|dir| (dir, "readable_paths"));
+    let mut dirs = [(&spec.directory, "writable_paths")].into_iter().chain(others);
+    if let Some((dir, setting)) = dirs.find(|(dir, _)| is_withheld(dir)) {
+        let advice = advice_for_path(setting, Path::new(dir));
+        return Err(Error::Failed(format!(
+            "the job needs {dir}, which this node hides from lent tasks; submit it again, or {advice}"
+        )));
+    }
+    fs::metadata(&spec.directory)
+        .map(drop)
+        .map_err(Error::io(format!("cannot work in {}", spec.directory)))
+}
 
 /// `errors`: the job's error file, open for writing. `lacks_home`: the job has a stand-in for its submitter's home.
 pub(super) fn isolation_hint(errors: &File, lacks_home: bool) -> Option<String> {

@@ -55,6 +55,10 @@ pub(crate) async fn run() -> Result<u8, Error> {
             .map_err(|_| Error::Failed(format!("{name} is not set; only nodes run this command")))
     };
     let mut spec = JobSpec::parse(&variable(spec::VARIABLE)?)?;
+    if let Err(error) = diagnosis::check_directories(&spec) {
+        error.report("headroom");
+        return die_by(spec::CANNOT_START as i32);
+    }
     let (script, inherited) = (spec.script.take(), std::mem::take(&mut spec.environment));
     let mut allocation = Allocation {
         number: variable(JOB_VARIABLE)?.parse().unwrap_or_default(),
@@ -117,7 +121,7 @@ pub(crate) async fn run() -> Result<u8, Error> {
             {
                 note(&format!("headroom: {hint}"));
             }
-            return die_by(spec::NO_OUTPUT_FILE as i32);
+            return die_by(spec::CANNOT_START as i32);
         }
     };
     let write_error = |line: &str| {
@@ -166,7 +170,7 @@ pub(crate) async fn run() -> Result<u8, Error> {
         write_error(&format!("headroom: {hint}"));
     }
     let is_reserved = |signal: i32| {
-        [spec::TIMED_OUT, spec::NO_OUTPUT_FILE, spec::REQUEUE].iter().any(|it| *it as i32 == signal)
+        [spec::TIMED_OUT, spec::CANNOT_START, spec::REQUEUE].iter().any(|it| *it as i32 == signal)
     };
     match (status.code(), status.signal().unwrap_or_default()) {
         _ if dir.wants_requeue() => die_by(spec::REQUEUE as i32),

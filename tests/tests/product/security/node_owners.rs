@@ -96,6 +96,32 @@ fn a_slurm_job_does_not_run_without_its_hidden_environment() {
 }
 
 #[test]
+fn a_queued_slurm_job_leaves_a_node_that_has_closed_its_directories() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.login.shell("root").out("mkdir /mnt/conda");
+    let open = "readable_paths = ['/mnt/conda']";
+    let closings = ["", "isolation = 'strict'\nreadable_paths = ['/mnt/conda']"];
+    for (round, closed) in closings.into_iter().enumerate() {
+        cluster.join_both(open);
+        let submit = format!(
+            "mkdir -p project; cd project; export CONDA_PREFIX=/mnt/conda
+             sbatch --hold --parsable -o {round}-%a.out"
+        );
+        let script = "--wrap 'ls -d $CONDA_PREFIX; echo $SLURMD_NODENAME'";
+        let ann = cluster.login.shell("ann");
+        let movable = ann.out(&format!("{submit} --no-requeue --array 1-8 {script}"));
+        let pinned = ann.out(&format!("{submit} -w node1 {script}"));
+        cluster.join(0, closed);
+        let ann = cluster.login.shell("ann");
+        ann.out(&format!("scontrol release {movable} {pinned}; headroom wait {movable}"));
+        let outputs = ann.out(&format!("cat project/{round}-?.out"));
+        assert_eq!(outputs, ["/mnt/conda\nnode2"; 8].join("\n"));
+        ann.fails(&format!("headroom wait {pinned}"), "");
+        ann.out(&format!("headroom logs {pinned} 2>&1 | grep 'the job needs .*this node hides'"));
+    }
+}
+
+#[test]
 fn a_node_without_the_network_filter_does_not_lend() {
     let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
     cluster.nodes[0].shell("root").out("mount -t tmpfs none /sys/kernel/btf");

@@ -21,6 +21,7 @@ const OF_THE_NODE: [&str; 6] = ["/run", "/var/run", "/etc/headroom", "/proc", "/
 pub(crate) struct DirectoryGrants {
     /// Locked while the key is made.
     key_file: Arc<Mutex<PathBuf>>,
+    state_dir: PathBuf,
     closed: Vec<PathBuf>,
     writable: Vec<PathBuf>,
     pub(crate) shares_homes: bool,
@@ -35,6 +36,7 @@ impl DirectoryGrants {
         let closed = own.iter().chain(&config.hidden_paths).chain([&config.state_dir]);
         Self {
             key_file: Arc::new(Mutex::new(config.layout().meta().join(KEY_FILE))),
+            state_dir: real(&config.state_dir),
             closed: closed.map(real).collect(),
             shares_homes,
             writable: config.writable_paths.iter().map(real).collect(),
@@ -48,6 +50,11 @@ impl DirectoryGrants {
         };
         let (writable, closed) = (depth(&self.writable), depth(&self.closed));
         writable.or(closed).map(|_| writable >= closed)
+    }
+
+    /// Whether the directory is one of the agent's, such as a task's sandbox.
+    pub(crate) fn is_of_agent(&self, dir: &Path) -> bool {
+        dir.starts_with(&self.state_dir)
     }
 
     /// `None`: the directory needs no grant, or gets none.
