@@ -7,6 +7,7 @@ import glob
 import importlib.util
 import mmap
 import os
+import pwd
 import shutil
 import sqlite3
 import subprocess
@@ -103,6 +104,7 @@ class CallFiles(unittest.TestCase):
         def use_caches() -> str:
             print(__import__("helper").__name__)
             write(os.path.expanduser("~/.cache/model"), "weights")
+            write(pwd.getpwuid(os.getuid()).pw_dir + "/known_hosts", "as ssh finds the home")
             return Path.home().joinpath(".netrc").read_text()
 
         write("helper.py", "")

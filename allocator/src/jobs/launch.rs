@@ -33,11 +33,10 @@ use headroom_proto::{
     },
     v1,
 };
+use headroom_server::private_variables::TICKET_VARIABLE;
 use headroom_tls::Fingerprint;
 use prost::Message as _;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
-
-const TICKET_VARIABLE: &str = "HEADROOM_WORKER_TICKET";
 
 // The engine knows no wire format, so it has its own copy of what agents accept.
 const _: () = {

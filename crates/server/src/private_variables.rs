@@ -1,4 +1,4 @@
-//! Variables by which a submitter's secrets and key stay out of a job.
+//! Variables that carry a job's secrets and tickets, or keep its submitter's key out of it.
 
 use std::env;
 
@@ -6,6 +6,8 @@ use std::env;
 pub const OWN_SECRETS_VARIABLE: &str = "HEADROOM_JOB_SECRETS";
 /// Where the submitter's sign-in is. The node hides that, if the task gets a directory above it.
 pub const SIGN_IN_DIR_VARIABLE: &str = "HEADROOM_SIGN_IN_DIR";
+/// A worker of a Python executor proves with it that it belongs to its pool.
+pub const TICKET_VARIABLE: &str = "HEADROOM_WORKER_TICKET";
 
 /// Whether this variable of this process holds a secret of its job.
 #[must_use]

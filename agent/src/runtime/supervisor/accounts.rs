@@ -1,16 +1,19 @@
 //! Adds a task's user to the `/etc/passwd` and `/etc/group` that it sees. Java, Hadoop and `ssh` fail without a name.
 
-use crate::runtime::containers::SupervisorSpec;
+use crate::runtime::containers::{Isolation, SupervisorSpec};
+use headroom_server::private_variables::TICKET_VARIABLE;
 use nix::unistd::{Gid, Uid, User};
 use std::{
     fs::{self, Permissions},
     io,
     os::unix::fs::PermissionsExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 const USERS: &str = "/etc/passwd";
 const GROUPS: &str = "/etc/group";
+/// A worker of a Python executor makes this directory, because what it writes to its sandbox goes back to its caller.
+const WORKER_HOME: &str = ".headroom-home";
 
 /// Both files, each with the account's line.
 pub(super) fn lines(
@@ -18,12 +21,24 @@ pub(super) fn lines(
     (uid, gid): (Uid, Gid),
     launch: &SupervisorSpec,
 ) -> [(&'static str, String); 2] {
-    let home = launch.spec.env.get("HOME").filter(|home| !home.contains([':', '\n']));
-    let home = home.map(Path::new).or(launch.home.as_deref()).unwrap_or(&launch.sandbox).display();
+    let home = home(launch);
+    let home = home.display();
     [
         (USERS, format!("{name}:x:{uid}:{gid}::{home}:/bin/sh\n")),
         (GROUPS, format!("{name}:x:{gid}:\n")),
     ]
+}
+
+fn home(launch: &SupervisorSpec) -> PathBuf {
+    let spec = &launch.spec;
+    let sandbox = launch.home.as_ref().unwrap_or(&launch.sandbox);
+    let has_own_tmp = spec.isolation.as_ref().is_some_and(Isolation::hides_node);
+    match spec.env.get("HOME").filter(|home| !home.contains([':', '\n'])) {
+        Some(home) => home.into(),
+        None if !spec.env.contains_key(TICKET_VARIABLE) => sandbox.clone(),
+        None if has_own_tmp => Path::new("/tmp").join(WORKER_HOME),
+        None => sandbox.join(WORKER_HOME),
+    }
 }
 
 /// Of two lines with one number, the first counts. The user's name has to win, but a group keeps its own.
