@@ -253,6 +253,7 @@ impl Jobs {
                 .unwrap_or_default(),
             role: framework.info.roles.join(", "),
             command: task_metadata::shown(about).command,
+            labels: task_metadata::labels(about),
             owner: job.owner,
             framework_name: job.framework_name,
             user: job.user,

@@ -7,7 +7,7 @@
 use headroom_allocator_core::command::FrameworkInfo;
 use headroom_proto::{mesos::v1 as mesos, v1};
 use prost::Message;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Maximum size of a description, in bytes. If a task or executor has a larger one, only its name
 /// and source are kept.
@@ -268,6 +268,11 @@ pub(crate) fn public(about: &[u8], is_executor: bool) -> Vec<u8> {
 /// Decodes a task's description.
 pub(crate) fn task(about: Option<&[u8]>) -> mesos::Task {
     about.and_then(|about| mesos::Task::decode(about).ok()).unwrap_or_default()
+}
+
+pub(crate) fn labels(about: Option<&[u8]>) -> BTreeMap<String, String> {
+    let labels = task(about).labels.unwrap_or_default().labels;
+    labels.into_iter().map(|label| (label.key, label.value.unwrap_or_default())).collect()
 }
 
 /// Decodes an executor's description.

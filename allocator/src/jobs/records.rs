@@ -316,10 +316,9 @@ pub(crate) fn add_request(state: &State, engine: &Engine, record: &mut v1::JobRe
 #[must_use]
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map`")]
 pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -> v1::TaskRecord {
-    let (spec, sees_all) = (job.spec(), viewer.sees_all_of(job));
+    let sees_all = viewer.sees_all_of(job);
     let latest: Vec<_> = job.attempts.of_task(&task.id).rev().take(MAX_LISTED_ATTEMPTS).collect();
     let finished = latest.iter().rev().map(|attempt| attempt_out(job, attempt, sees_all));
-    let index = task.position.and_then(|position| spec.index(position));
     let row = task.position.and_then(|position| job.rows().get(position)).filter(|_| sees_all);
     let checkpoints =
         task.position.and_then(|at| job.tasks.get(at).checkpoints.as_ref()).filter(|_| sees_all);
@@ -336,11 +335,16 @@ pub fn task_out(state: &State, job: &Job, task: TaskView<'_>, viewer: &Viewer) -
         .unwrap_or_else(|| result_out(job, outcome, latest.first().copied(), false, sees_all));
     v1::TaskRecord {
         result: Some(result),
-        index,
         checkpoint,
         results,
         ..live_task(job, &task, row, finished.collect())
     }
+}
+
+/// Without the job's specification, only the ID of a task tells its index: `NAME-INDEX`, or `NAME-INDEX.RANK`.
+fn index_in_id(job: &Job, task_id: &str) -> Option<u32> {
+    let numbers = task_id.strip_prefix(&job.summary().name)?.strip_prefix('-')?;
+    numbers.split('.').next()?.parse().ok()
 }
 
 fn live_task(
@@ -350,7 +354,11 @@ fn live_task(
     attempts: Vec<v1::TaskAttempt>,
 ) -> v1::TaskRecord {
     let (spec, has_columns) = (job.spec(), !job.spec().columns.is_empty());
-    let index = task.position.and_then(|position| spec.index(position));
+    let index = match task.position {
+        Some(position) => spec.index(position),
+        None if job.header().is_orphan => index_in_id(job, &task.id),
+        None => None,
+    };
     v1::TaskRecord {
         task_id: task.id.clone(),
         index,
