@@ -228,7 +228,12 @@ impl Link {
             .max_decoding_message_size(MAX_LINK_MESSAGE_BYTES)
             .connect(ReceiverStream::new(outgoing))
             .await
-            .map_err(|status| LinkError::Broken(status.message().to_owned()))?;
+            .map_err(|status| match status.code() {
+                tonic::Code::Unauthenticated | tonic::Code::PermissionDenied => {
+                    LinkError::Refused(status.message().to_owned())
+                }
+                _ => LinkError::Broken(status.message().to_owned()),
+            })?;
         Ok((up, down.into_inner()))
     }
 

@@ -264,8 +264,10 @@ fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
     let mut lines: Vec<_> = answer.revoked.iter().map(one).collect();
     // Allocators of earlier releases only count.
     if !answer.principal.is_empty() || lines.is_empty() {
-        lines =
-            vec![format!("{name} is revoked: {} keys and tokens are invalid", answer.credentials)];
+        lines = vec![format!(
+            "{name} is revoked; keys and tokens that are now invalid: {}",
+            answer.credentials
+        )];
     } else if let Some(Member { name, .. }) =
         answer.revoked.iter().find(|member| member.kind != "node" && !member.name.contains(' '))
     {

@@ -75,13 +75,13 @@ pub(super) fn hidden_files(config: &Config) -> Option<Finding> {
     let top =
         entries("/").into_iter().filter(|dir| !NOT_NAMED.iter().any(|it| dir == Path::new(it)));
     let hidden = entries("/opt").into_iter().chain(top).filter(|dir| !config.shows_to_tasks(dir));
-    let hidden: String =
-        hidden.take(MAX_NAMED_DIRS).map(|dir| format!("{}, ", dir.display())).collect();
+    let hidden: Vec<_> = hidden.take(MAX_NAMED_DIRS).map(|dir| dir.display().to_string()).collect();
     let listed = config.readable_paths.iter().chain(&config.writable_paths);
     let listed: String = listed.map(|path| format!(", {}", path.display())).collect();
     let found = format!(
-        "isolated tasks do not see {hidden}but only system files{listed}; \
-         `readable_paths = [\"DIRECTORY\"]` in agent.toml shows more"
+        "isolated tasks see only system files{listed}; they do not see {}; \
+         `readable_paths = [\"DIRECTORY\"]` in agent.toml shows more",
+        hidden.join(", ")
     );
     config.isolates().then(|| Finding::new("hidden files", found))
 }

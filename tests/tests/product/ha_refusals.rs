@@ -68,7 +68,10 @@ fn credentials_keep_others_out_and_stay_secret() {
     let with = |credentials: &str| url.replace("zk://", &format!("zk://{credentials}@"));
     let file = ensemble.workspace.write("registry", &with("headroom:sesame"));
     let by_file = format!("file://{}", file.display());
-    ensemble.lead(&by_file);
+    let (leader, address) = ensemble.start_leader(&by_file);
+    let set = ["--address", &address, "role", "set", "ads", "--weight", "7"];
+    assert_eq!(ensemble.headroom(&set).code, 0);
+    SmallEnsemble::end(leader);
     // The cluster's key opens the records too.
     fs::remove_file(ensemble.workspace.state().join("cluster.key")).expect("a key");
     let error = ensemble.refused(&with("headroom:simsim"));

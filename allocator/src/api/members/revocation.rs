@@ -35,7 +35,8 @@ impl AccessService {
         }
         let access = self.driver.access();
         let Selection { revoked, is_principal, kept } = select(&access, name, now_s())?;
-        let credentials = count(revoked.len());
+        let members = members_out(revoked.iter().copied());
+        let credentials = count(members.len());
         let fingerprints = revoked.iter().map(|(fingerprint, _)| (*fingerprint).clone());
         let keys = fingerprints.clone().map(Revoked::Credential);
         let rights = is_principal.then(|| Revoked::Rights(name.to_owned()));
@@ -50,7 +51,7 @@ impl AccessService {
         info!(target: AUDIT, name, credentials, "an operator has revoked all that somebody had");
         Ok(v1::RevokeResponse {
             credentials,
-            revoked: members_out(revoked.into_iter()),
+            revoked: members,
             principal: if is_principal { name.to_owned() } else { String::new() },
             kept: members_out(kept.into_iter()),
         })

@@ -44,7 +44,7 @@ fn an_operator_holds_updates_and_cancels_the_jobs_of_a_user() {
     bob.out(&format!("headroom run --queue -n own {small} sleep 600"));
     bob.fails("headroom job cancel --owner ann", "operator");
     root.out("headroom revoke ann | grep 'headroom revoke ann --cancel-jobs'");
-    root.fails("headroom invite --person ann", "would get their 2 job(s)");
+    root.fails("headroom invite --person ann", "job(s), and the next one would get");
     root.out("headroom revoke ann --cancel-jobs | grep 'of ann: 2'");
     assert_eq!(root.out("headroom job cancel --all"), "no job of yours is live");
     assert_eq!(bob.out("headroom job cancel --all"), "cancelling 1 job of yours");
