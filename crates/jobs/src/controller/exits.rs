@@ -160,6 +160,7 @@ fn goes_to_other_node(job: &mut Job, cx: &Context<'_>, position: usize, attempt:
             nodes::has_other(job, cx, position, &attempt.hostname)
         }
         Verdict::Failed(Failure::CannotStart) => false,
+        _ if job.spec().task(position).start_failure_signal.is_some() => false,
         _ => return false,
     };
     let goes = has_other && attempt.gave_up_after.is_none();

@@ -224,7 +224,10 @@ pub(crate) fn running(
         job.controller.next_poll = Time::ZERO;
     }
     for position in &launch.positions {
-        job.tasks.update(*position, |task| task.unstartable_on.clear());
+        // A wrapper that runs may still fail to start its program.
+        if job.spec().task(*position).start_failure_signal.is_none() {
+            job.tasks.update(*position, |task| task.unstartable_on.clear());
+        }
         volumes::note_container(job, *position, &launch.node.hostname, container);
     }
     job.launches.insert(handle, launch);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use headroom_test_support::needs;
-use headroom_tests::{LONG, ReferenceCluster};
+use headroom_tests::{LONG, ReferenceCluster, Shell};
 
 const SCRIPT: &str = "/usr/local/src/security/owner_secrets.py";
 /// Whether the kernel has Landlock ABI 6, of Linux 6.12. 444 is `landlock_create_ruleset`.
@@ -119,6 +119,28 @@ fn a_queued_slurm_job_leaves_a_node_that_has_closed_its_directories() {
         ann.fails(&format!("headroom wait {pinned}"), "");
         ann.out(&format!("headroom logs {pinned} 2>&1 | grep 'the job needs .*this node hides'"));
     }
+}
+
+#[test]
+fn a_slurm_job_that_no_node_can_start_tries_each_once() {
+    let Some(mut cluster) = ReferenceCluster::without_nodes(&[]) else { return };
+    cluster.login.shell("root").out("mkdir /mnt/conda");
+    cluster.join_both("readable_paths = ['/mnt/conda']");
+    let fails = |ann: Shell<'_>, job: &str, starts: &str| {
+        ann.fails(&format!("timeout 120 headroom wait {job}"), "");
+        assert_eq!(ann.out(&format!("sacct -n -X -P -j {job} -o state,exitcode")), "FAILED|0:53");
+        assert_eq!(ann.out(&format!("sacct -n -X -D -j {job} -o state | wc -l")), starts);
+    };
+    let ann = cluster.login.shell("ann");
+    for (nodes, starts) in [(1, "2"), (2, "1")] {
+        let job = ann.out(&format!("sbatch --parsable -N {nodes} -o missing/out --wrap true"));
+        fails(ann, &job, starts);
+    }
+    let gang = ann.out("CONDA_PREFIX=/mnt/conda sbatch --parsable --hold -N 2 --wrap true");
+    cluster.join(1, "");
+    let ann = cluster.login.shell("ann");
+    ann.out(&format!("scontrol release {gang}"));
+    fails(ann, &gang, "1");
 }
 
 #[test]
