@@ -109,7 +109,7 @@ class CallFiles(unittest.TestCase):
 
         write("helper.py", "")
         write(".netrc", "login")
-        with project() as executor:
+        with project(upload=[".netrc"]) as executor:
             self.assertEqual(executor.submit(use_caches).result(), "login")
             self.assertEqual(executor.submit(lambda: list(Path().rglob("*.py"))).result(), [Path("helper.py")])
             listed = set(executor.submit(os.listdir).result())

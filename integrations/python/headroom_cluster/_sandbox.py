@@ -4,7 +4,6 @@ import io
 import math
 import os
 import posixpath
-import pwd
 import shutil
 import stat
 import sys
@@ -63,10 +62,10 @@ def separate_home(home: Path) -> None:
     if Path(os.environ.get("HOME", "/")).resolve() != Path.cwd():
         return
     # `ssh` and Java take the home from the account. A node that makes up the account has named one there.
-    with suppress(KeyError):
-        of_account = Path(pwd.getpwuid(os.getuid()).pw_dir)
-        if of_account.name == f"{OWN_PREFIX}home":
-            home = of_account
+    del os.environ["HOME"]
+    of_account = Path(os.path.expanduser("~"))
+    if of_account.name == f"{OWN_PREFIX}home":
+        home = of_account
     home.mkdir()
     # An upload such as `.netrc` may be meant for the home.
     for name in os.listdir():

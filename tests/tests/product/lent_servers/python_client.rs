@@ -92,6 +92,12 @@ fn a_map_is_right_after_three_preemptions_and_an_outage_of_the_allocator() {
 #[ignore = "cargo xtask test python"]
 fn the_executor_passes_its_tests() {
     let cluster = start();
+    let serve = "exec python3 -u -m http.server 7001 --bind 127.0.0.1";
+    let mut services: Vec<_> =
+        cluster.nodes.iter().map(|node| node.shell("root").spawn(serve)).collect();
+    for service in &mut services {
+        service.wait_for_output("Serving", LONG);
+    }
     let done =
         cluster.laptop.shell("ann").spawn("python /usr/local/src/tests/python/executor.py -v");
     let done = done.done_within(3 * LONG);
