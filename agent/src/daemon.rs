@@ -264,7 +264,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         .try_send(meter::Message::Lending(local_lending, lending_switch::describe(local_lending)));
     let journal = recovered.journal().clone();
     let directories = DirectoryProber::new(config.access(), recovered.isolation_policy());
-    metering.isolation_lack = isolation_lack.filter(|_| config.lends_only_with_isolation());
+    if config.lends_only_with_isolation() {
+        metering.isolation_lack = isolation_lack;
+    }
     let (gpu_health, gpu_faults) = Health::new(&gpus);
     let has_gpus = !gpus.is_empty();
     let recovered = recovered.with_gpus(GpuTable::new(gpus, gpu_faults.clone()));

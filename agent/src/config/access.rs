@@ -32,10 +32,10 @@ impl Config {
     /// Who may start tasks on the node.
     #[must_use]
     pub fn access(&self) -> NodeAccess {
-        if !(self.lend_only && self.has_remote_allocator) {
-            return self.access_by_settings();
-        }
         let by_settings = self.access_by_settings();
+        if !(self.lend_only && self.has_remote_allocator) {
+            return by_settings;
+        }
         let lists_root = by_settings.listed.iter().any(|user| uid_of(user) == Some(0));
         let allow_root = by_settings.allow_root && (self.allow_root.is_some() || lists_root);
         NodeAccess {

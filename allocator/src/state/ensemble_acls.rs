@@ -23,6 +23,11 @@ pub(crate) enum Audience {
 }
 
 impl Audience {
+    /// `key`: the one that the cluster demands, if it is closed.
+    pub(super) const fn of_cluster(key: Option<&str>) -> Self {
+        if key.is_some() { Self::Allocators } else { Self::Everybody }
+    }
+
     pub(super) fn acl(self, path: &str) -> Acls<'static> {
         match self {
             Self::Everybody => Acls::anyone_all(),

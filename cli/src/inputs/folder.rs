@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 
 use headroom_agent::sandbox::archive::Listing;
 
-use super::ignore_rules::{IgnoreRules, is_repository, tracked_despite_rules};
+use super::ignore_rules::{IgnoreRules, is_repository, naming, tracked_despite_rules};
 
 /// The archive's name in the sandbox.
 pub(super) const ARCHIVE: &str = ".headroom-folder.tar";
@@ -64,12 +64,6 @@ impl Folder {
     }
 
     fn walk(root: &Path, name: &Path, rules: Option<IgnoreRules>) -> io::Result<Self> {
-        let at = |path: &Path| {
-            let path = path.to_owned();
-            move |error: io::Error| {
-                io::Error::new(error.kind(), format!("{}: {error}", path.display()))
-            }
-        };
         let mut entries = BTreeMap::from([(PathBuf::new(), root.metadata()?)]);
         let mut unlisted = vec![(PathBuf::new(), rules)];
         while let Some((relative, rules)) = unlisted.pop() {
@@ -80,10 +74,10 @@ impl Folder {
                 false => outer.enter(&dir),
             });
             let rules = rules.transpose()?;
-            for entry in fs::read_dir(&dir).map_err(at(&dir))? {
-                let entry = entry.map_err(at(&dir))?;
+            for entry in fs::read_dir(&dir).map_err(naming(&dir))? {
+                let entry = entry.map_err(naming(&dir))?;
                 let path = entry.path();
-                let kind = entry.file_type().map_err(at(&path))?;
+                let kind = entry.file_type().map_err(naming(&path))?;
                 let is_left_out = rules.as_ref().is_some_and(|rules| {
                     path.ends_with(".git")
                         || is_headrooms(&path)
@@ -96,7 +90,7 @@ impl Folder {
                 if kind.is_dir() {
                     unlisted.push((inner.clone(), rules.clone()));
                 }
-                entries.insert(inner, entry.metadata().map_err(at(&path))?);
+                entries.insert(inner, entry.metadata().map_err(naming(&path))?);
             }
         }
         Ok(Self { root: root.to_owned(), name: name.to_owned(), entries, left_out: Vec::new() })

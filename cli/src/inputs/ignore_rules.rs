@@ -107,14 +107,17 @@ fn global_file(top: &Path) -> Option<PathBuf> {
     })
 }
 
+/// Adds the path to an error.
+pub(super) fn naming(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
 /// A file that cannot be read is an error, because it may name a secret.
 fn read(base: &Path, file: &Path, ignores_case: bool) -> io::Result<Option<Rc<Gitignore>>> {
     if !file.is_file() {
         return Ok(None);
     }
-    let named =
-        |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
-    let bytes = fs::read(file).map_err(named)?;
+    let bytes = fs::read(file).map_err(naming(file))?;
     // Git cannot read UTF-16, but its author means the same. Other encodings usually differ only in comments.
     let text =
         decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());

@@ -217,7 +217,7 @@ impl IsolationPolicy {
     }
 
     fn apply_to_lent(&self, spec: &mut ContainerSpec, launcher: Launcher) {
-        let proof = spec.env.remove(local_proof::VARIABLE).filter(|_| self.scope != Scope::Strict);
+        let proof = spec.env.remove(local_proof::VARIABLE);
         let grants = spec.env.remove(GRANTS_VARIABLE).unwrap_or_default();
         let sign_in_dir = spec.env.remove(SIGN_IN_DIR_VARIABLE).map(PathBuf::from);
         let home_grants =
@@ -226,7 +226,10 @@ impl IsolationPolicy {
             return;
         }
         let user = TaskUser::of(spec).map(|user| user.map_or(Uid::effective(), |it| it.ids().0));
-        if proof.zip(user.as_ref().ok()).is_some_and(|(it, uid)| local_proof::is_valid(&it, *uid)) {
+        if self.scope != Scope::Strict
+            && let (Some(proof), Ok(uid)) = (&proof, &user)
+            && local_proof::is_valid(proof, *uid)
+        {
             return;
         }
         let mut isolation = self.isolation.clone();

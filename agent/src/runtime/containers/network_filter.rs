@@ -1,6 +1,6 @@
 //! Gives isolated containers their [`NetworkFilter`], before their first process exists.
 
-use super::{Container, ContainerError, ContainerSpec, Containerizer, Isolation};
+use super::{Container, ContainerError, ContainerSpec, Containerizer};
 use crate::{
     cgroup::{Class, ContainerCgroup, Tree},
     config::Config,
@@ -61,7 +61,7 @@ impl LazyNetworkFilter {
     /// Opens the container's listeners to the other tasks of its owner.
     fn register(&self, spec: &ContainerSpec, cgroup: &ContainerCgroup) -> Result<(), String> {
         let is_lent_to_others = spec.class == Class::Revocable && spec.no_new_privs;
-        let is_needed = self.loaded.get().is_some() || is_lent_to_others || hides_node(spec);
+        let is_needed = self.loaded.get().is_some() || is_lent_to_others || spec.hides_node();
         if !is_needed || spec.docker.is_some() {
             return Ok(());
         }
@@ -76,15 +76,11 @@ impl LazyNetworkFilter {
     fn attach(&self, spec: &ContainerSpec, cgroup: Option<&ContainerCgroup>) -> Result<(), String> {
         let filter = match &spec.isolation {
             None => None,
-            Some(_) if hides_node(spec) => Some(self.get()?),
+            Some(_) if spec.hides_node() => Some(self.get()?),
             Some(_) => self.for_images(),
         };
         filter.zip(cgroup).map_or(Ok(()), |(filter, cgroup)| filter.attach(cgroup))
     }
-}
-
-fn hides_node(spec: &ContainerSpec) -> bool {
-    spec.isolation.as_ref().is_some_and(Isolation::hides_node)
 }
 
 impl Containerizer {
@@ -119,7 +115,7 @@ impl Containerizer {
         });
         let mut cgroups: Vec<_> = cgroups.collect();
         // An isolated container loads the filter, and all are known before the first one gets it.
-        cgroups.sort_by_key(|(spec, _)| !hides_node(spec));
+        cgroups.sort_by_key(|(spec, _)| !spec.hides_node());
         let registered = cgroups.iter().map(|(spec, cgroup)| (spec, filter.register(spec, cgroup)));
         let attached =
             cgroups.iter().map(|(spec, cgroup)| (spec, filter.attach(spec, Some(cgroup))));

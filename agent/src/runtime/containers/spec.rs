@@ -294,6 +294,11 @@ impl ContainerSpec {
         })
     }
 
+    /// Whether it is isolated from its node, and does not only have namespaces for its image.
+    pub(crate) fn hides_node(&self) -> bool {
+        self.isolation.as_ref().is_some_and(Isolation::hides_node)
+    }
+
     /// Its user, by name also if it runs under the number of a person.
     pub(crate) fn user_name(&self) -> Option<&String> {
         self.account_name.as_ref().or(self.user.as_ref())

@@ -1,6 +1,6 @@
 //! Adds a task's user to the `/etc/passwd` and `/etc/group` that it sees. Java, Hadoop and `ssh` fail without a name.
 
-use crate::runtime::containers::{Isolation, SupervisorSpec};
+use crate::runtime::containers::{ContainerSpec, SupervisorSpec};
 use headroom_server::private_variables::TICKET_VARIABLE;
 use nix::unistd::{Gid, Uid, User};
 use std::{
@@ -32,11 +32,10 @@ pub(super) fn lines(
 fn home(launch: &SupervisorSpec) -> PathBuf {
     let spec = &launch.spec;
     let sandbox = launch.home.as_ref().unwrap_or(&launch.sandbox);
-    let has_own_tmp = spec.isolation.as_ref().is_some_and(Isolation::hides_node);
     match spec.env.get("HOME").filter(|home| !home.contains([':', '\n'])) {
         Some(home) => home.into(),
         None if !spec.env.contains_key(TICKET_VARIABLE) => sandbox.clone(),
-        None if has_own_tmp => Path::new("/tmp").join(WORKER_HOME),
+        None if spec.hides_node() => Path::new("/tmp").join(WORKER_HOME),
         None => sandbox.join(WORKER_HOME),
     }
 }
@@ -50,18 +49,19 @@ pub(super) fn add(path: &str, line: &str, text: &str) -> String {
     }
 }
 
+/// Whether the task's isolation hides the home of its account, and it has no other.
+fn lacks_home(spec: &ContainerSpec) -> bool {
+    let Some(isolation) = &spec.isolation else { return false };
+    let Some(home) = &isolation.account_home else { return false };
+    isolation.granted_home.is_none() && isolation.visibility().hiding(home).is_some()
+}
+
 /// Writes the files into `dir`, if the task is of a person who has no account on the node, or if it cannot see the
 /// home of its account.
 pub(super) fn write(dir: &Path, launch: &mut SupervisorSpec, ids: (Uid, Gid)) -> io::Result<()> {
-    let isolation = launch.spec.isolation.as_ref().filter(|_| launch.spec.image.is_none());
-    let lacks_home = isolation.is_some_and(|isolation| {
-        let mut home = isolation.account_home.iter();
-        isolation.granted_home.is_none()
-            && home.any(|it| isolation.visibility().hiding(it).is_some())
-    });
     let lines = match &launch.spec.account_name {
         Some(name) => Vec::from(lines(name, ids, launch)),
-        None if lacks_home => {
+        None if launch.spec.image.is_none() && lacks_home(&launch.spec) => {
             let account = User::from_uid(ids.0)?;
             let both = account.into_iter().flat_map(|account| lines(&account.name, ids, launch));
             both.filter(|(path, _)| *path == USERS).collect()

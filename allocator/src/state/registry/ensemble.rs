@@ -85,9 +85,7 @@ impl Ensemble {
         done.map_err(|error| self.named(error))
     }
 
-    /// `key`: the one that the cluster demands, if it is closed.
-    fn protect(&mut self, key: Option<&str>) -> Result<(), RegistryError> {
-        let audience = if key.is_some() { Audience::Allocators } else { Audience::Everybody };
+    fn protect(&mut self, audience: Audience) -> Result<(), RegistryError> {
         let candidacy = self.candidacy.clone();
         self.wait(async move |_| Ok(candidacy.set_audience(audience).await?))
     }
@@ -138,7 +136,7 @@ impl Store for Ensemble {
     }
 
     fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), RegistryError> {
-        self.protect(self.registry.key().map(str::to_owned).as_deref())?;
+        self.protect(Audience::of_cluster(self.registry.key()))?;
         let cluster = self.cluster(None);
         let (new, epoch) = (cluster.clone(), (epoch.number, epoch.complete_since));
         self.wait(async move |registry| registry.begin_epoch(new, epoch).await)?;
@@ -157,7 +155,7 @@ impl Store for Ensemble {
         let records = records.iter().map(|record| (record.key(), newer.value(record)));
         let records: Vec<_> = records.collect();
         self.wait(async move |registry| registry.commit(records, demand).await)?;
-        closing.map_or(Ok(()), |key| self.protect(key))
+        closing.map_or(Ok(()), |key| self.protect(Audience::of_cluster(key)))
     }
 
     fn replace(&mut self, epoch: Epoch, content: &Content) -> Result<(), RegistryError> {
@@ -166,7 +164,7 @@ impl Store for Ensemble {
         let Version { format, needs } = content.version;
         let own = || Demand { format: (format, needs), key: None };
         let demand = demand(content.version, &content.records).unwrap_or_else(own);
-        self.protect(demand.key.as_deref())?;
+        self.protect(Audience::of_cluster(demand.key.as_deref()))?;
         let values = content.values.clone();
         self.wait(async move |registry| registry.replace(cluster, epoch, demand, values).await)
     }
