@@ -28,7 +28,6 @@ mod io_class;
 #[cfg(test)]
 mod kernel_tests;
 mod kill;
-mod legacy_slice;
 mod memory;
 mod naming;
 mod owner;

@@ -37,7 +37,6 @@ use crate::{
     runtime::{
         containers::{ContainerError, Containerizer, docker},
         inspection,
-        legacy_outputs::LegacyOutputs,
         sandboxes::{self, SandboxCollector},
         write_ahead,
     },
@@ -109,6 +108,9 @@ pub enum DaemonError {
     /// A document of the agent can't be read.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
+    /// The state directory can't be brought to the present format.
+    #[error(transparent)]
+    Migration(#[from] crate::migrate::MigrationError),
     /// A thread or runtime could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
@@ -139,6 +141,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let hours = config.hours()?;
     let _lock = lock(&config)?;
     write_ahead::replay(&config.layout())?;
+    let migration = crate::migrate::begin(&config.layout())?;
     inspection::inspect(&config.layout())?;
     match headroom_server::descriptors::raise() {
         Ok(bound) => tracing::debug!("the limit on file descriptors is {bound}"),
@@ -152,7 +155,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         http::WebListener::open(config.listen.as_deref(), &allocator, &config.state_dir)?;
     let at = listener.as_ref().map(http::WebListener::address);
     let address = at.map(|address| address.to_string()).unwrap_or_default();
-    config.layout().migrate()?;
+    config.layout().make_meta()?;
     let (identity_file, identity) = IdentityFile::load(&config.layout().meta())?;
     let key = Membership::key(&config.layout().meta())?.fingerprint().to_string();
     let closed = membership::Closed::default();
@@ -179,7 +182,6 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         .with_network_filter(network_filter.clone())
         .with_rotation(config.rotation());
     let launcher = containerizer.clone();
-    config.layout().migrate_sandboxes(&identity.agent_id)?;
     let known_as = tasks::AgentIdentity { agent_id: identity.agent_id.clone(), address: at };
 
     let (tasks, task_inbox) = mpsc::channel(tasks::MAX_ORDERS);
@@ -292,6 +294,9 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let switch =
         lending_switch::obey(config.state_dir.clone(), hours, meter.clone(), tasks.clone());
     let janitor = SandboxCollector::new(&config);
+    if let Some(migration) = migration {
+        thread::Builder::new().spawn(move || migration.finish()).map_err(DaemonError::Thread)?;
+    }
     let (deletions, deleted) = mpsc::channel(sandboxes::MAX_DELETED);
     start_thread("headroom-sandboxes", move || janitor.run(deleted))?;
     start_downloads(&config, Arc::clone(&pulls))?;
@@ -311,10 +316,6 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     };
     if let Err(error) = control.serve(&config.layout().meta()) {
         warn!("commands with --local cannot ask this agent: {error}");
-    }
-    let former = LegacyOutputs::find(config.layout(), config.rotation());
-    if !former.is_empty() {
-        start_thread("headroom-outputs", move || former.run())?;
     }
     if let Some(listener) = listener {
         info!("serving sandboxes and metrics on http://{}", listener.address());

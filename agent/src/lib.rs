@@ -18,6 +18,7 @@ pub mod http;
 pub mod link;
 pub mod measure;
 pub mod meter;
+pub mod migrate;
 pub mod runtime;
 pub mod sandbox;
 pub mod state;

@@ -5,7 +5,6 @@ pub mod containers;
 pub(crate) mod exec_streams;
 pub(crate) mod inputs;
 pub mod inspection;
-pub mod legacy_outputs;
 pub mod network;
 pub mod outputs;
 pub mod peers;

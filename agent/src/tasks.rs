@@ -13,7 +13,6 @@ pub mod gpus;
 mod inventory;
 mod job_environment;
 mod launch;
-mod legacy_updates;
 mod lent_work;
 mod local_lending;
 pub(crate) mod message;

@@ -43,7 +43,6 @@ use headroom_allocator_core::{
     machine::{Machine, Refusal, Reply},
     time::Time,
 };
-use headroom_jobs::engine::Submission;
 use replies::{CallSender, Delivery, LinkSender};
 use std::{collections::BTreeSet, io, sync::Arc, thread, time::Instant};
 use thiserror::Error;
@@ -117,8 +116,6 @@ struct Hello {
 struct Subscribing {
     framework: Option<FrameworkId>,
     info: FrameworkInfo,
-    /// If it is a job's framework; and whether the client restarts that job.
-    job: Option<(Submission, bool)>,
     suppressed: Vec<String>,
     session: u64,
     outlet: Outlet<FrameworkEvent>,
@@ -370,19 +367,9 @@ impl Driver {
         suppressed: Vec<String>,
         session: u64,
     ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
-        self.subscribe_with_job((framework, info), None, (suppressed, session)).await
-    }
-
-    /// As [`Self::subscribe`]. With `job`, the engine takes that too.
-    pub(crate) async fn subscribe_with_job(
-        &self,
-        (framework, info): (Option<FrameworkId>, FrameworkInfo),
-        job: Option<(Submission, bool)>,
-        (suppressed, session): (Vec<String>, u64),
-    ) -> Result<(FrameworkId, Feed<FrameworkEvent>), CallError> {
         let (outlet, feed) = feed::channel(FRAMEWORK_QUEUE);
         let (answer, answered) = oneshot::channel();
-        let subscribing = Subscribing { framework, info, job, suppressed, session, outlet, answer };
+        let subscribing = Subscribing { framework, info, suppressed, session, outlet, answer };
         self.send(Input::Subscribe(Box::new(subscribing))).await?;
         match answered.await.map_err(|_| CallError::Stopped)?? {
             Reply::Framework(id) => Ok((id, feed)),

@@ -7,7 +7,6 @@ pub(crate) mod ended;
 pub(crate) mod events;
 mod launch;
 mod limits;
-mod migration;
 pub(crate) mod overview;
 pub(crate) mod queue;
 pub mod records;
@@ -21,7 +20,7 @@ use crate::convert::{task::container_status, task_metadata};
 use credentials::Credentials;
 use headroom_allocator_core::{
     agent_status::Standing,
-    command::{Command, FrameworkInfo},
+    command::Command,
     effect::{AgentOrder, Effect, Fact},
     ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply, State},
@@ -67,14 +66,6 @@ pub enum Request {
     Peers(Vec<AgentId>, v1::Peers),
 }
 
-/// A client that subscribes as the framework of a job.
-#[derive(Debug)]
-pub(crate) struct Client {
-    pub(crate) info: FrameworkInfo,
-    pub(crate) suppressed: Vec<String>,
-    pub(crate) session: u64,
-}
-
 #[derive(Debug)]
 pub struct Jobs {
     pub engine: Engine,
@@ -84,8 +75,6 @@ pub struct Jobs {
     credentials: Credentials,
     /// How many streams hold each job's lease. They outlast a term.
     attached: BTreeMap<u64, usize>,
-    /// Owns jobs that an earlier release stored without a submitter.
-    operator: String,
 }
 
 impl Core<'_> {
@@ -97,41 +86,28 @@ impl Core<'_> {
         self.machine.decide(self.now.time, command, self.effects)
     }
 
-    fn subscribe(
-        &mut self,
-        framework: Option<FrameworkId>,
-        client: Client,
-    ) -> Result<FrameworkId, Refusal> {
-        let Client { info, suppressed, session } = client;
-        match self.decide(Command::Subscribe { framework, info, suppressed, session })? {
-            Reply::Framework(id) => Ok(id),
-            other => Err(Refusal::Invalid(format!("a subscription was answered by {other:?}"))),
-        }
-    }
-
-    /// Subscribes as a job's framework: for `client`, or else for the engine.
+    /// Subscribes the engine as a job's framework.
     fn subscriber(
         &mut self,
         session: u64,
-        client: Option<Client>,
     ) -> impl FnOnce(Option<FrameworkId>, &Summary, &JobSpec) -> Result<FrameworkId, Refusal> {
         move |framework, summary, job| {
-            let mut client = client.unwrap_or(Client {
-                info: FrameworkInfo::default(),
+            let info = spec::framework(summary, job)?;
+            match self.decide(Command::Subscribe {
+                framework,
+                info,
                 suppressed: Vec::new(),
                 session,
-            });
-            if !job.tasks.is_empty() {
-                client.info = spec::framework(summary, job)?;
+            })? {
+                Reply::Framework(id) => Ok(id),
+                other => Err(Refusal::Invalid(format!("a subscription was answered by {other:?}"))),
             }
-            self.subscribe(framework, client)
         }
     }
 }
 
 impl Jobs {
     /// The jobs of a term that begins with these records, which `state` has restored. `session` must be a secret.
-    /// `operator`: the user that the allocator runs as.
     ///
     /// # Errors
     /// A record is damaged.
@@ -140,25 +116,19 @@ impl Jobs {
         state: &State,
         records: &[Record],
         session: u64,
-        operator: &str,
         limits: Limits,
     ) -> Result<Self, NotRestored> {
         let mut engine = Engine::new(session, limits, |bytes| {
             records::container_in(container_status(Some(bytes)).unwrap_or_default())
         });
-        engine.restore(now, state, records, migration::earlier(state, records)?)?;
+        engine.restore(now, state, records)?;
         let mut jobs = Self {
             engine,
             requests: Vec::new(),
             events: Vec::new(),
             credentials: Credentials::default(),
             attached: BTreeMap::new(),
-            operator: operator.to_owned(),
         };
-        state
-            .frameworks
-            .values()
-            .for_each(|framework| jobs.adopt(now, framework.id, &framework.info));
         jobs.take_engine_events(now);
         Ok(jobs)
     }
@@ -167,7 +137,7 @@ impl Jobs {
     pub(crate) fn empty() -> Self {
         let machine = Machine::new(Default::default(), 1);
         let now = Now { time: Default::default(), unix_ms: 0 };
-        Self::restore(now, machine.state(), &[], 1, "root", Limits::default()).unwrap()
+        Self::restore(now, machine.state(), &[], 1, Limits::default()).unwrap()
     }
 
     /// Those of the term that follows this one in the same process.
@@ -177,14 +147,8 @@ impl Jobs {
         state: &State,
         records: &[Record],
     ) -> Result<Self, NotRestored> {
-        let mut next = Self::restore(
-            now,
-            state,
-            records,
-            self.engine.session(),
-            &self.operator,
-            self.engine.limits(),
-        )?;
+        let mut next =
+            Self::restore(now, state, records, self.engine.session(), self.engine.limits())?;
         next.attached.clone_from(&self.attached);
         self.attached.keys().for_each(|number| next.engine.set_attached(now, *number, true, true));
         Ok(self.credentials.cluster_key().cloned().into_iter().fold(next, Self::with_cluster_key))
@@ -215,16 +179,6 @@ impl Jobs {
 
     pub(crate) fn worker_ticket(&self, job: &Job) -> Option<String> {
         self.credentials.worker_ticket(job)
-    }
-
-    /// Gives a job's framework a record if it has none, as after an upgrade.
-    fn adopt(&mut self, now: Now, id: FrameworkId, info: &FrameworkInfo) {
-        if self.engine.of_framework(id).is_none() {
-            match migration::unrecorded(info, &self.operator) {
-                Ok(job) => job.into_iter().for_each(|job| _ = self.engine.insert(now, job, id)),
-                Err(error) => warn!(framework = %id, "cannot start its tasks: {error}"),
-            }
-        }
     }
 
     /// Gives a job its record back that the registry has lost, by the description of a task that an agent has brought.
@@ -267,13 +221,7 @@ impl Jobs {
     pub fn observe(&mut self, now: Now, machine: &Machine, effects: &mut [Effect]) {
         for effect in effects {
             match effect {
-                Effect::Persist(Record::Framework(id, info)) => self.adopt(now, *id, info),
                 Effect::Agent(_, AgentOrder::Launch(order)) => {
-                    let command = || {
-                        task_metadata::shown(task_metadata::within(&order.payload).as_deref())
-                            .command
-                    };
-                    self.engine.report_command(order.framework, command);
                     if let Some(job) = self.engine.of_framework(order.framework) {
                         launch::add_context(order, job, self.credentials.issue(job));
                         let key = self.credentials.cluster_key();
@@ -444,48 +392,7 @@ impl Jobs {
         }
         limits::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
         let (moment, session) = (core.moment(), self.engine.session());
-        Ok(self.engine.submit(moment, submission, core.subscriber(session, None))?)
-    }
-
-    /// As [`Self::submit`], for a client that stays. One that names no tasks but `is_retry` restarts its job.
-    pub(crate) fn subscribe(
-        &mut self,
-        core: &mut Core<'_>,
-        (mut submission, is_retry): (Submission, bool),
-        client: Client,
-    ) -> Result<FrameworkId, Refusal> {
-        let repeated = self.engine.repeated(&submission.summary).filter(|job| job.is_live());
-        if let Some(job) = repeated.filter(|_| submission.framework.is_none()) {
-            submission.framework = job.framework;
-            submission.spec.tasks.clear();
-        }
-        limits::apply(core.machine.state(), &submission.summary, &mut submission.spec.tasks)?;
-        let known = submission.framework.and_then(|id| self.engine.of_framework(id));
-        if is_retry
-            && !submission.options.again.is_empty()
-            && let Some(number) = known.map(Job::number)
-        {
-            self.apply_limits(core, number)?;
-        }
-        let moment = core.moment();
-        let subscriber = core.subscriber(client.session, Some(client));
-        let number = if is_retry {
-            let job = submission.framework.and_then(|id| self.engine.of_framework(id));
-            let number = job
-                .ok_or_else(|| Refusal::Invalid("framework.job.tasks: names none".into()))?
-                .number();
-            self.engine.retry(
-                moment,
-                (number, &Retry::Named(submission.options.again)),
-                None,
-                subscriber,
-            )?;
-            number
-        } else {
-            self.engine.submit(moment, submission, subscriber)?
-        };
-        let framework = self.engine.job(number).and_then(|job| job.framework);
-        framework.ok_or_else(|| Refusal::Invalid(format!("job {number} has no framework")))
+        Ok(self.engine.submit(moment, submission, core.subscriber(session))?)
     }
 
     /// As [`Engine::retry`].
@@ -509,7 +416,7 @@ impl Jobs {
             _ => self.apply_limits(core, which.0)?,
         }
         let (moment, session) = (core.moment(), self.engine.session());
-        Ok(self.engine.retry(moment, which, changed.as_ref(), core.subscriber(session, None))?)
+        Ok(self.engine.retry(moment, which, changed.as_ref(), core.subscriber(session))?)
     }
 
     /// For a job that starts again as it is. The limit may be newer than the job.
@@ -530,7 +437,7 @@ impl Jobs {
         update: Update,
     ) -> Result<(), Refusal> {
         let now = core.now;
-        let subscriber = core.subscriber(self.engine.session(), None);
+        let subscriber = core.subscriber(self.engine.session());
         Ok(self.engine.update(now, number, update, subscriber)?)
     }
 

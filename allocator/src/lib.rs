@@ -14,6 +14,7 @@ mod convert;
 pub mod daemon;
 pub mod driver;
 pub mod jobs;
+mod migrate;
 pub mod state;
 
 pub use access::listeners::ListenError;

@@ -149,7 +149,7 @@ impl Place<'_> {
 
     /// Returns when the allocator serves.
     fn start(&self) -> Result<Daemon, BenchError> {
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.args(["--listen", self.listen, "--state-dir"]).arg(self.state_dir);
         command.args(self.registry.iter().flat_map(|url| ["--registry", url]));
         let allocator = Daemon::start(command, &self.workspace.path().join("allocator.log"));

@@ -193,7 +193,7 @@ impl Framework {
     /// # Errors
     /// The call failed.
     pub async fn teardown(&mut self) -> Result<(), BenchError> {
-        let request = v1::TeardownRequest { caller: self.caller(), exit_code: None };
+        let request = v1::TeardownRequest { caller: self.caller() };
         self.client.teardown(request).await.map(drop).map_err(BenchError::call("teardown"))
     }
 }

@@ -34,36 +34,28 @@ pub(crate) enum Command {
     Run(Box<run::args::RunArgs>),
     Gang(Box<gang::GangArgs>),
     Job(job::JobArgs),
-    #[command(aliases = ["tasks", "list", "ls"])]
     Ps(ps::PsArgs),
-    #[command(alias = "log")]
     Logs(logs::LogsArgs),
-    #[command(alias = "describe")]
     Inspect(inspect::InspectArgs),
     Exec(exec::ExecArgs),
     Processes(processes::ProcessesArgs),
     Cp(cp::CpArgs),
-    #[command(alias = "port-forward")]
     Forward(forward::ForwardArgs),
     Wait(wait::WaitArgs),
-    #[command(aliases = ["stop", "cancel"])]
     Kill(kill::KillArgs),
     Why(why::WhyArgs),
     Queue(queue::QueueArgs),
     Usage(usage::UsageArgs),
     /// Show the cluster's utilization and problems
-    #[command(aliases = ["info", "cluster"])]
     Status(local_node::LocalFlag),
     Top(top::TopArgs),
     Events(events::EventsArgs),
-    #[command(alias = "services")]
     Owners(owners::OwnersArgs),
     Lending(lending::LendingArgs),
     /// List roles, their weights and rights
     Roles,
     Role(roles::RoleArgs),
     Quota(quota::QuotaArgs),
-    #[command(alias = "limits")]
     Limit(limit::LimitArgs),
     /// List the resources that are reserved for roles
     Reservations,
@@ -71,7 +63,7 @@ pub(crate) enum Command {
     Unreserve(reserve::UnreserveArgs),
     Volume(reserve::VolumeArgs),
     /// List nodes with their utilization and status
-    #[command(aliases = ["nodes", "node"])]
+    #[command(alias = "nodes")]
     Agents,
     Deactivate(agents::DeactivateArgs),
     Drain(agents::DrainArgs),

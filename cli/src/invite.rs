@@ -126,8 +126,7 @@ struct Invited {
     #[serde(skip)]
     link_id: Option<String>,
     until_unix_s: u64,
-    /// For `headroom revoke`. Allocators of earlier releases name none.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    /// For `headroom revoke`.
     id: String,
     count: u32,
     lend_only: bool,
@@ -184,10 +183,6 @@ async fn create(
     let secret = Secret::new().map_err(|source| Failure::Io { action: ACTION, source })?;
     let answer = client.access().invite(args.request(&secret, grant)).await;
     let answer = answer.map_err(|status| client.failure(ACTION, &status, Subject::Nothing))?;
-    if answer.get_ref().id.is_empty() && (args.count.is_some() || args.valid_for.is_some()) {
-        let message = "the allocator's release knows neither --count nor --for; upgrade it".into();
-        return Err(Failure::Call { action: ACTION, message });
-    }
     Ok((secret, answer.into_inner()))
 }
 

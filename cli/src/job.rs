@@ -59,7 +59,6 @@ enum JobCommand {
     #[command(visible_alias = "up")]
     Run(start::StartArgs),
     Plan(PlanArgs),
-    #[command(alias = "ls")]
     List(list::ListArgs),
     Status(status::StatusArgs),
     Logs(logs::LogsArgs),

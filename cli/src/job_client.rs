@@ -1,6 +1,5 @@
 //! Calls of the job API that several commands share. The allocator resolves names; this only asks.
 
-use headroom_client::is_unknown_call;
 use headroom_proto::v1::{
     GetJobRequest, GetJobResponse, JobRecord, JobSelector, JobState, ListJobTasksRequest,
     ListJobsRequest, TaskRecord,
@@ -121,7 +120,7 @@ pub(crate) async fn lookup(client: &Client, name: &str) -> Result<Lookup, Failur
     let failure = failure(client, "cannot find the job", &status, name);
     match status.code() {
         Code::FailedPrecondition => Ok(Lookup::OfOther(failure)),
-        code if code == Code::NotFound || is_unknown_call(&status) => Ok(Lookup::Unknown),
+        Code::NotFound => Ok(Lookup::Unknown),
         _ => Err(failure),
     }
 }

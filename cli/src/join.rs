@@ -113,18 +113,18 @@ async fn join_node(
         Membership::new(given.unwrap_or(joined.allocators), invitation.cluster, String::new());
     let (allocators, settings) = (membership.allocators.clone(), JoinSettings::of(&directory));
     let before = settings.lines();
-    keep_owner(&directory, || store(&directory, &flags, membership)).map_err(failed)??;
+    keep_owner(&directory, || store(&directory, &flags, &membership)).map_err(failed)??;
     let reported = Joined { allocators, name: String::new(), settings: settings.lines() };
     output.either(&reported, || describe(args, &config, &reported, settings.path()))?;
     if args.no_start { Ok(()) } else { run(config, reported.settings != before).await }
 }
 
 /// The flags come first: an agent that is a member must never start without them.
-fn store(directory: &Path, flags: &Flags, membership: Membership) -> Result<(), Failure> {
+fn store(directory: &Path, flags: &Flags, membership: &Membership) -> Result<(), Failure> {
     let settings = JoinSettings::of(directory);
     let path = settings.path().display();
     settings.add(flags).map_err(|error| failed(format_args!("{path}: {error}")))?;
-    membership.with_settings(!settings.lines().is_empty()).save(directory).map_err(failed)
+    membership.save(directory).map_err(failed)
 }
 
 fn describe(args: &JoinArgs, config: &Config, joined: &Joined, file: &Path) -> String {

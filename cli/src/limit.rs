@@ -27,10 +27,8 @@ pub(crate) struct LimitArgs {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// List limits, and what counts towards them now
-    #[command(alias = "ls")]
     List,
     Set(SetArgs),
-    #[command(alias = "rm")]
     Remove(RemoveArgs),
 }
 

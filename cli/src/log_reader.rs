@@ -124,7 +124,7 @@ impl LogReader {
     pub(crate) async fn next_of_all(readers: Vec<&mut Self>) -> Vec<Option<Piece>> {
         let Some(client) = readers.first().map(|reader| &reader.client) else { return Vec::new() };
         let reads = readers.iter().map(|reader| reader.request(MAX_LOG_READ_BYTES)).collect();
-        // `next` says what is wrong, and also works with an older allocator.
+        // `next` says what is wrong.
         let answer = client.operator().read_logs(ReadLogsRequest { reads }).await;
         let mut chunks = answer.map(|answer| answer.into_inner().chunks).unwrap_or_default();
         let piece = |(at, reader): (u32, &mut Self)| {

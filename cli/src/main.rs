@@ -73,10 +73,8 @@ mod spark;
 mod state;
 mod state_dirs;
 mod status;
-mod symlinks;
 mod table;
 mod task_lookup;
-mod text_file;
 mod this_machine;
 mod top;
 mod trial;
@@ -154,7 +152,7 @@ fn main() -> ExitCode {
         return code.into();
     }
     completions::answer();
-    let cli = help::parse(symlinks::follow(arguments));
+    let cli = help::parse(arguments);
     let output = Output::new(cli.json, cli.color);
     let failed = |failure: Failure| {
         output::report(&failure, failure.code(), output);

@@ -91,9 +91,6 @@ struct MachineRecord {
     state: &'static str,
     start_unix_ms: i64,
     duration_ms: Option<i64>,
-    /// The same times, as release 0.1.0 gave them.
-    start_ns: i64,
-    duration_ns: Option<i64>,
     agent_ids: Vec<String>,
     answers: Vec<AnswerRecord>,
 }
@@ -241,8 +238,6 @@ fn record(one: &MaintainedMachine, schedule: &Maintenance) -> MachineRecord {
         state: if one.down { "down" } else { "draining" },
         start_unix_ms: when.start_ns / NS_PER_MS,
         duration_ms: when.duration_ns.map(|ns| ns / NS_PER_MS),
-        start_ns: when.start_ns,
-        duration_ns: when.duration_ns,
         agent_ids: one.agent_ids.clone(),
         answers: one.answers.iter().map(answer).collect(),
     }
@@ -314,9 +309,8 @@ mod tests {
         assert_eq!(left, [window(&[&b])]);
     }
 
-    /// Release 0.1.0 gave nanoseconds.
     #[test]
-    fn records_have_both_forms_of_each_time() {
+    fn records_have_milliseconds() {
         let unavailability =
             Some(Unavailability { start_ns: 5_000_000_000, duration_ns: Some(60_000_000) });
         let machines = vec![machine("node7")];
@@ -325,10 +319,6 @@ mod tests {
             MaintainedMachine { machine: Some(machine("node7")), ..MaintainedMachine::default() };
         let record = record(&one, &Maintenance { windows, ..Maintenance::default() });
         let json = serde_json::to_value(record).expect("json");
-        assert_eq!(
-            (&json["start_ns"], &json["duration_ns"]),
-            (&5_000_000_000_i64.into(), &60_000_000.into())
-        );
         assert_eq!((&json["start_unix_ms"], &json["duration_ms"]), (&5_000.into(), &60.into()));
     }
 

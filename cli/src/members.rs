@@ -262,8 +262,7 @@ fn describe_revoked(name: &str, answer: &RevokeResponse) -> String {
         }
     };
     let mut lines: Vec<_> = answer.revoked.iter().map(one).collect();
-    // Allocators of earlier releases only count.
-    if !answer.principal.is_empty() || lines.is_empty() {
+    if !answer.principal.is_empty() {
         lines = vec![format!(
             "{name} is revoked; keys and tokens that are now invalid: {}",
             answer.credentials

@@ -26,7 +26,7 @@ Examples:
 The first 20 jobs that are listed get an estimated start, if the time limits of running tasks allow one.")]
 pub(crate) struct QueueArgs {
     /// Only this user
-    #[arg(short, long, alias = "owner", value_name = "USER")]
+    #[arg(short, long, value_name = "USER")]
     user: Option<String>,
     /// Only the jobs in this role, and their users
     #[arg(long, value_name = "ROLE")]

@@ -77,9 +77,6 @@ pub(crate) async fn start(
     let client = retry::connect(address, args.timeout, output).await?;
     plan.choose_user(args, &client).await?;
     plan.sweep.only_guaranteed = !args.revocable && lent_default::choice().is_some();
-    if args.requirements.is_some() {
-        Retries::default().call(|| requirements::check_allocator(&client)).await?;
-    }
     if args.here {
         here::stay(&mut plan, &client).await?;
     }

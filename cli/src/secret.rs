@@ -35,10 +35,8 @@ enum Action {
         name: String,
     },
     /// List the names of your secrets
-    #[command(alias = "ls")]
     List,
     /// Delete a secret. Running tasks keep it, and the others of its jobs wait until it is stored again
-    #[command(alias = "rm")]
     Delete {
         /// The secret's name
         name: String,

@@ -93,33 +93,8 @@ async fn poll(
             Ok(answer.task.map(|task| Found { task, status: answer.status }))
         }
         Err(error) if error.code() == Code::NotFound => Ok(None),
-        Err(error) if error.code() == Code::Unimplemented => {
-            let found = find_listed(client, name, framework).await?;
-            if !wait.is_zero()
-                && found.as_ref().is_some_and(|it| !state::is_terminal(it.task.state))
-            {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            Ok(found)
-        }
         Err(error) => Err(client.failure("cannot find the task", &error, Subject::Nothing)),
     }
-}
-
-/// Older allocators only have lists, which leave out some tasks of a busy cluster.
-async fn find_listed(
-    client: &Client,
-    name: &str,
-    framework: &str,
-) -> Result<Option<Found>, Failure> {
-    let cluster = client.cluster(true).await?;
-    let is_meant = |task: &TaskInstance| {
-        let names = [task.framework_id.as_str(), &task.framework_name];
-        task.task_id == name && (framework.is_empty() || names.contains(&framework))
-    };
-    // Several tasks can have had this name. The newest one counts.
-    let newest = waiting::with_waiting(&cluster).filter(is_meant).min_by_key(|task| task.age_ms);
-    Ok(newest.map(|task| Found { task, status: None }))
 }
 
 /// Whether the allocator has just started and still waits for agents, which know more tasks.
@@ -163,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_allocator_s_row_says_how_the_task_ended() {
+    fn a_row_without_a_status_says_how_the_task_ended() {
         use headroom_proto::v1::TaskState::{Failed, Running};
         let found = |state| {
             let task = TaskInstance { exit_code: Some(5), ..Default::default() };

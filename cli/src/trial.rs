@@ -88,7 +88,6 @@ pub(crate) async fn trial(
     if !record.rows.is_empty()
         && let Source::Allocator(client) = source
         && let Err(status) = client.operator().record_trial(record).await
-        && status.code() != tonic::Code::Unimplemented
     {
         note(format_args!("headroom: the web UI will not show this trial: {}", status.message()));
     }

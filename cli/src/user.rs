@@ -1,6 +1,5 @@
 //! The user that tasks run as if nobody chooses one.
 
-use headroom_client::is_unknown_call;
 use headroom_proto::v1::GetDefaultUserRequest;
 
 use crate::client::{Client, Subject, Translate as _};
@@ -25,7 +24,6 @@ pub(crate) async fn default_user(client: &Client) -> Result<String, Failure> {
         let request = GetDefaultUserRequest { login: login.clone() };
         match client.operator().get_default_user(request).await {
             Ok(answer) => Ok(answer.into_inner().user),
-            Err(status) if is_unknown_call(&status) => Ok(login.clone()),
             Err(status) => Err(client.failure("cannot choose a user", &status, Subject::Nothing)),
         }
     };

@@ -40,26 +40,6 @@ impl v1::Launch {
     }
 }
 
-impl v1::DockerContainer {
-    /// The parameter that comes with options. Older agents, which would drop the options, refuse it.
-    pub const OPTIONS_MARKER: &str = "upgrade-this-agent-for-typed-options";
-
-    /// Sets the options, with their marker.
-    pub fn set_options(&mut self, options: v1::DockerOptions) {
-        self.options = Some(Box::new(options));
-        if !self.has_options_marker() {
-            let key = Self::OPTIONS_MARKER.to_owned();
-            self.parameters.push(v1::DockerParameter { key, value: String::new() });
-        }
-    }
-
-    /// Whether the sender has set options. An older allocator drops them, but not the marker.
-    #[must_use]
-    pub fn has_options_marker(&self) -> bool {
-        self.parameters.iter().any(|parameter| parameter.key == Self::OPTIONS_MARKER)
-    }
-}
-
 /// The encoded `FileDescriptorSet` of `headroom.v1`, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/headroom.v1.bin");
 

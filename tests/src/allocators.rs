@@ -129,7 +129,7 @@ impl Allocators {
         );
         let config = self.workspace.write(&format!("{name}.toml"), &(config + &self.settings));
         let address = &mut self.addresses[number];
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.arg("--config").arg(config).args(["--listen", address]);
         // Agents and commands come from another host, without keys.
         command.env("HEADROOM_OPEN", "true").envs(self.variables.iter().cloned());
@@ -160,7 +160,7 @@ impl Allocators {
     }
 
     fn new_agent(&self, workspace: &Workspace) -> Daemon {
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.arg("--state-dir").arg(workspace.state().join("agent"));
         command.args(["--allocator", &self.zookeeper.url("headroom")]);
         command.args(["--cgroup-parent", workspace.cgroups.parent()]);

@@ -31,7 +31,7 @@ impl SmallEnsemble {
     /// The command for an allocator.
     #[must_use]
     pub fn command_in(&self, url: &str, state_dir: &Path) -> Command {
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.args(["--listen", "127.0.0.1:0", "--registry", url]);
         command.arg("--state-dir").arg(state_dir);
         command

@@ -42,9 +42,7 @@ pub(super) fn lower(ceiling: &str, limit: Option<u64>) -> String {
 fn operators_value<'a>(note: &'a str, present: &'a str) -> &'a str {
     match note.split('\n').collect::<Vec<_>>()[..] {
         [ceiling, before, after] if present == before || present == after => ceiling,
-        [_, _, _] => present,
-        // Earlier releases noted only the operator's CPUs.
-        _ => note.trim(),
+        _ => present,
     }
 }
 
@@ -55,7 +53,6 @@ mod tests {
     #[test]
     fn the_operators_value_is_known_before_and_after_a_write_and_when_it_changes() {
         assert_eq!(["5", "3", "7"].map(|it| operators_value("9\n5\n3", it)), ["9", "9", "7"]);
-        assert_eq!(operators_value("0-3\n", "0"), "0-3");
         assert_eq!(["max", "-1", "3"].map(|it| lower(it, Some(5))), ["5", "5", "3"]);
     }
 }

@@ -59,7 +59,6 @@ impl Tree {
                 reason: of_cpu.unwrap_or_default(),
             });
         }
-        tree.adopt_former_slice();
         Ok(tree)
     }
 

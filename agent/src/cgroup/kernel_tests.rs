@@ -462,24 +462,6 @@ fn what_runs_is_moved_to_the_other_class_whatever_it_does() {
     }
 }
 
-/// The kernel ended the owner of a node's memory instead of a small lent task.
-#[test]
-fn lent_tasks_of_an_older_agent_become_the_first_to_go_too() {
-    let Some(own) = Own::any() else { return };
-    let container = own.0.container(Class::Revocable, "c1").expect("a container");
-    let line = "echo 500 > /proc/self/oom_score_adj; exec sleep 1000";
-    let mut child = spawn_in(&container, line);
-    let score = || {
-        let text = fs::read_to_string(format!("/proc/{}/oom_score_adj", child.id()));
-        text.expect("it runs").trim().to_owned()
-    };
-    assert!(wait(|| score() == "500"));
-    own.0.revocable().renew_oom_scores().expect("renewed");
-    assert_eq!(score(), "1000");
-    container.kill_all().expect("kill");
-    child.wait().expect("reap");
-}
-
 #[test]
 fn guaranteed_tasks_together_weigh_what_they_were_promised() {
     for own in [Own::any(), Own::v1()].into_iter().flatten() {
@@ -579,30 +561,4 @@ fn lent_work_gives_way_to_programs_outside_the_tree() {
         child.kill().and_then(|()| child.wait()).expect("ended");
     }
     assert!(lent_ticks * 3 < outside_ticks, "lent {lent_ticks}, outside {outside_ticks}");
-}
-
-/// Nobody raised the quota after the upgrade: the task kept 5 % of a CPU.
-#[test]
-fn a_lent_task_of_release_0_1_0_keeps_its_cgroup_and_loses_the_quota() {
-    let Some(own) = Own::any() else { return };
-    let tree = &own.0;
-    let former = Group::new(tree.hierarchy(), &format!("{}/revocable", tree.parent()));
-    former.create().expect("the former slice");
-    let container = Group::new(tree.hierarchy(), &format!("{}/c1", former.name()));
-    container.create().expect("its container");
-    let limit = |cpus| former.set_bandwidth(Some(cpu::Bandwidth::new(cpus, 100_000)));
-    if let Err(error) = limit(0.05) {
-        return skip!("no quota can be set here: {error}");
-    }
-    let again = Tree::create(tree.hierarchy(), tree.parent()).expect("the next agent's tree");
-    let v2 = former.dir(Controller::Cpu).expect("a CPU controller").v2;
-    let (file, free) = if v2 { ("cpu.max", "max") } else { ("cpu.cfs_quota_us", "-1") };
-    assert!(knob_of(&former, Controller::Cpu, file).starts_with(free));
-    assert_eq!(again.ids(Class::Revocable).expect("ids"), ["c1"]);
-    let group = |id| again.open_existing(Class::Revocable, id).expect("a container");
-    assert_eq!(group("c1").name(), container.name());
-    assert!(!group("c2").name().starts_with(former.name()), "new ones go elsewhere");
-    group("c1").clear().expect("it ends");
-    again.release_former_slice().expect("nothing is left");
-    assert!(!former.exists());
 }

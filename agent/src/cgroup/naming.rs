@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use cgroups_rs::systemd::{SCOPE_SUFFIX, SLICE_SUFFIX};
 
-use super::{Class, Controller, Hierarchy, Mode};
+use super::{Class, Hierarchy, Mode};
 
 /// The default parent cgroup.
 pub const DEFAULT_PARENT: &str = "headroom";
@@ -63,15 +63,8 @@ impl Naming {
             stem.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && stem.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         };
-        // Releases before slices made plain directories below any parent. Their tasks may still run there.
-        let has_directories = || {
-            let mount = hierarchy.mount_point(Controller::Unified);
-            mount.is_some_and(|mount| mount.join(parent).join(SUPERVISORS).exists())
-        };
         match parent.strip_suffix(SLICE_SUFFIX).filter(is_word) {
-            Some(stem) if hierarchy.mode() == Mode::V2 && !has_directories() => {
-                Naming::Slices(stem.to_owned())
-            }
+            Some(stem) if hierarchy.mode() == Mode::V2 => Naming::Slices(stem.to_owned()),
             _ => Naming::Directories(parent.to_owned()),
         }
     }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_is_known_by_its_id_and_by_the_path_that_older_agents_left() {
+    fn an_owner_is_known_by_its_id_and_by_its_path() {
         let root = tempfile::tempdir().expect("a directory");
         let [old, new, other] = ["old", "new", "other"].map(|name| root.path().join(name));
         fs::create_dir(&old).expect("a state directory");
@@ -162,7 +162,6 @@ mod tests {
         fs::rename(&old, &new).expect("moved to a larger disk");
         let moved = Owner::new("a", &new);
         assert!(moved.has(&before));
-        // An older agent has left no id.
         let path = &before[1..];
         assert!(!moved.has(path), "nobody knows where {path:?} went");
         symlink(&new, &old).expect("a link in its place");

@@ -1,11 +1,11 @@
-//! The parent cgroups that agents with this state directory had before: `cgroup_parent` was changed, or an
-//! earlier release did not use slices. They go once no task runs there any more.
+//! The parent cgroups that agents with this state directory had before `cgroup_parent` was changed.
+//! They go once no task runs there any more.
 
 use std::path::Path;
 
 use tracing::{info, warn};
 
-use super::{Owner, Tree, naming::Naming};
+use super::{Owner, Tree};
 use crate::state::checkpoint;
 
 const FILE: &str = "cgroup-parents";
@@ -29,16 +29,9 @@ pub(super) fn remove_former_parents(tree: &Tree, owner: &Owner, meta: &Path) -> 
         }
     };
     let mut kept: Vec<String> = known.clone();
-    // The first releases noted nothing.
-    if let Naming::Slices(stem) = &tree.naming
-        && !kept.contains(stem)
-    {
-        kept.push(stem.clone());
-    }
     kept.retain(|parent| parent != tree.parent() && !is_gone(tree, parent, owner));
     let former = kept.iter().filter_map(|parent| tree.open_beside(parent).ok());
     let former: Vec<_> = former.filter(|former| former.has_containers().unwrap_or(true)).collect();
-    former.iter().for_each(Tree::adopt_former_slice);
     kept.push(tree.parent().to_owned());
     kept.drain(..kept.len().saturating_sub(MAX_PARENTS));
     if kept != known

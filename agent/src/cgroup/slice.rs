@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use super::{CgroupError, Class, Controller, Group, Hierarchy, group, naming::is_anchor};
+use super::{CgroupError, Controller, Group, Hierarchy, group, naming::is_anchor};
 
 /// The means by which a slice got a lower CPU priority than its sibling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,9 +13,6 @@ pub enum Demotion {
     /// before 5.15 do not have it.
     LeastWeight,
 }
-
-/// The OOM score adjustment that older agents gave to lent tasks.
-const FORMER_OOM_SCORE: i32 = 500;
 
 /// The cgroup of all guaranteed or all revocable containers.
 #[derive(Clone, Debug)]
@@ -54,10 +51,5 @@ impl Slice {
                 Ok(Demotion::LeastWeight)
             }
         }
-    }
-
-    /// Has the kernel kill the lent tasks of older agents first, too, if memory runs out.
-    pub fn renew_oom_scores(&self) -> Result<(), CgroupError> {
-        self.group.change_oom_score(FORMER_OOM_SCORE, Class::Revocable.oom_score())
     }
 }

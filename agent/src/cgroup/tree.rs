@@ -166,20 +166,16 @@ impl Tree {
 
     fn at(&self, class: Class, ids: &[&str]) -> Result<ContainerCgroup, CgroupError> {
         ids.iter().try_for_each(|id| check_name(id))?;
-        let former = self.former_group(class, &ids.join("/"));
-        let group = former.unwrap_or_else(|| self.group(&self.naming.container(class, ids)));
-        Ok(ContainerCgroup::new(group, class))
+        Ok(ContainerCgroup::new(self.group(&self.naming.container(class, ids)), class))
     }
 
     /// The ids of all containers with a cgroup in `class`. After a restart, the agent kills and
     /// removes those without a specification.
     pub fn ids(&self, class: Class) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
-        for slice in [Some(self.slice(class)), self.former_slice(class)].iter().flatten() {
-            for dir in slice.distinct_dirs() {
-                let name = |path: PathBuf| self.naming.id(class, path.file_name()?.to_str()?);
-                ids.extend(children(dir)?.into_iter().filter_map(name));
-            }
+        for dir in self.slice(class).distinct_dirs() {
+            let name = |path: PathBuf| self.naming.id(class, path.file_name()?.to_str()?);
+            ids.extend(children(dir)?.into_iter().filter_map(name));
         }
         Ok(ids.into_iter().collect())
     }

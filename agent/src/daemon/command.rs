@@ -1,4 +1,4 @@
-//! The agent as a program, called `headroom agent` or `headroom-agent`.
+//! The agent as a program: `headroom agent`.
 
 use crate::{
     config::Flags,

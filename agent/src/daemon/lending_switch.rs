@@ -1,7 +1,7 @@
 //! The node's own switch for lending, which is a file in the agent's state directory, and its lending hours.
 //!
 //! It works without an allocator and survives restarts. Who may write to the directory may use it. A file that is not
-//! understood, such as that of an earlier release, means off.
+//! understood means off.
 
 use crate::{meter, runtime::containers::Layout, sys::file::watch_readable, tasks};
 use headroom_agent_core::{

@@ -83,7 +83,6 @@ pub(crate) async fn answer(
     };
     let last = match packed_path {
         Some(path) if matches!(done, Ok(code) if code == i32::from(exec_helper::NOT_FOUND)) => {
-            // Clients before 0.7 look for these words.
             let message = format!("{path}: {}", io::Error::from_raw_os_error(libc::ENOENT));
             wire::ExecOutput { output: Some(Output::Error(message)), is_not_found: true }
         }

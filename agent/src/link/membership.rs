@@ -167,9 +167,7 @@ impl MemberFile {
             ("", None) => self.allocators.to_string(),
             (told, former) => all_places(told, former.map_or("", |former| &former.allocators)),
         };
-        let has_settings = !JoinSettings::of(&self.meta).lines().is_empty();
-        let membership =
-            Membership::new(places, cluster, String::new()).with_settings(has_settings);
+        let membership = Membership::new(places, cluster, String::new());
         if self.known.as_ref() != Some(&membership) {
             membership.save(&self.meta)?;
             self.refresh()?;

@@ -22,9 +22,6 @@ pub(super) fn demote_lent(tree: &Tree, reclaim: Switch) -> bool {
 }
 
 fn demote(tree: &Tree, reclaim: Switch) -> bool {
-    if let Err(error) = tree.revocable().renew_oom_scores() {
-        warn!("lent tasks of an earlier agent may outlive others if memory runs out: {error}");
-    }
     observation::release(&tree.revocable());
     let set = tree.revocable().set_idle(reclaim == Switch::On);
     match &set {

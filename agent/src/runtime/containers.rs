@@ -14,7 +14,6 @@ mod image;
 mod isolation;
 mod launch;
 mod layout;
-mod migration;
 mod nesting;
 mod network_filter;
 mod process;

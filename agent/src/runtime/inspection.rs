@@ -20,12 +20,12 @@ use std::{
 
 /// Holds a directory for each task in an executor.
 const TASKS: &str = "tasks";
-/// A container with one of these has updates that its framework has not acknowledged.
-const UPDATES: [&str; 2] = ["status_updates.json", "updates.json"];
+/// A container with this file has updates that its framework has not acknowledged.
+const UPDATES: &str = "status_updates.json";
 /// These are synced before anything relies on them, so a power cut does not explain their damage.
-const SYNCED: [&str; 3] = [SPEC_FILE, "task.json", "updates.json"];
+const SYNCED: [&str; 2] = [SPEC_FILE, "task.json"];
 
-/// The part of a container's specification that names its boot. The first agents wrote none.
+/// The part of a container's specification that names its boot.
 #[derive(Deserialize)]
 struct Boot {
     #[serde(default)]
@@ -37,25 +37,17 @@ struct Boot {
 /// # Errors
 /// A later release wrote one of them, or a task needs one that is damaged.
 pub fn inspect(layout: &Layout) -> Result<(), CheckpointError> {
-    // The second ones are the places of the first agents; `Layout::migrate` moves the files.
-    let [meta, state] = [layout.meta(), layout.state().to_owned()];
-    let containers: Vec<_> = [layout.containers(), state.join("containers")]
-        .iter()
-        .flat_map(|dir| entries(dir))
-        .filter(|path| path.is_dir())
-        .collect();
-    for place in [meta, state] {
-        // With another identity the node could not keep its tasks.
-        let path = place.join(identity::FILE);
-        examine(&path).or_else(|error| refuse(error, || !containers.is_empty(), &path))?;
-    }
+    let containers: Vec<_> = entries(&layout.containers()).filter(|path| path.is_dir()).collect();
+    // With another identity the node could not keep its tasks.
+    let path = layout.meta().join(identity::FILE);
+    examine(&path).or_else(|error| refuse(error, || !containers.is_empty(), &path))?;
     containers.iter().try_for_each(|dir| inspect_container(dir))
 }
 
 fn inspect_container(dir: &Path) -> Result<(), CheckpointError> {
     let inner: Vec<_> = entries(&dir.join(TASKS)).collect();
     let is_needed = || {
-        let has_updates = |dir: &PathBuf| UPDATES.iter().any(|name| dir.join(name).exists());
+        let has_updates = |dir: &PathBuf| dir.join(UPDATES).exists();
         SupervisorHandle::open(dir).is_ok()
             || has_updates(&dir.to_owned())
             || inner.iter().any(has_updates)

@@ -5,7 +5,7 @@
 //! started are treated like any other.
 
 mod clock_jump;
-mod gc;
+pub(crate) mod gc;
 
 pub use gc::{Collected, MIN_AGE, collect, max_age};
 
@@ -70,7 +70,6 @@ impl SandboxCollector {
 
     /// Collects periodically, forever. `deletions`: the frameworks of deleted jobs.
     pub async fn run(mut self, mut deletions: mpsc::Receiver<String>) {
-        gc::close_to_groups(&self.layout);
         let mut rounds = interval(PAUSE);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -102,7 +101,6 @@ impl SandboxCollector {
             lends_only: self.lends_only,
         };
         self.scan_if_due(retention, Instant::now());
-        self.layout.drop_old_links();
         let is_disk_full = max_age == MIN_AGE && self.delay > MIN_AGE;
         inputs::trim(&self.layout, if is_disk_full { 0 } else { self.cache_bytes });
         let users = fs::read_dir(self.layout.cache()).into_iter().flatten().flatten();

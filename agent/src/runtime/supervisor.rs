@@ -70,8 +70,7 @@ pub(crate) use user::{NOBODY, TaskUser};
 pub const SPEC_FILE: &str = "spec.json";
 /// The identity of the supervisor.
 pub const SUPERVISOR_FILE: &str = "supervisor.json";
-/// Exists until the task executes its program. Older agents did not write this file, so a container
-/// without it counts as started.
+/// Exists until the task executes its program.
 pub const STARTING_FILE: &str = "starting";
 /// The request to end the task, with its grace period.
 pub const KILL_FILE: &str = "kill.json";

@@ -42,7 +42,6 @@ impl IdentityFile {
         }
         identity.starts.insert(0, uuid::Uuid::new_v4().to_string());
         identity.starts.truncate(MAX_STARTS);
-        // With the format of this agent, so that an older one refuses the whole directory.
         file.store(&identity);
         Ok((file, identity))
     }

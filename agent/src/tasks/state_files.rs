@@ -1,6 +1,5 @@
 //! The documents of tasks: their updates, why the agent ends them, and those of tasks in executors.
 
-use super::legacy_updates;
 use crate::{
     runtime::{supervisor::KILL_REASON_FILE, write_ahead::WriteAhead},
     state::checkpoint::{self, CheckpointError},
@@ -54,8 +53,7 @@ pub(super) fn store_updates(
 pub(super) fn recovered(dir: &Path, container: &str, task: Task) -> Task {
     let aside = |reason: &String| warn!(task = task.name, "a state file was quarantined: {reason}");
     let updates = checkpoint::load_or_set_aside::<UpdateQueue>(&dir.join(UPDATES_FILE));
-    let updates = updates.and_then(|stored| stored.map_or_else(|| legacy_updates::read(dir), Ok));
-    let updates = updates.inspect_err(aside).ok();
+    let updates = updates.inspect_err(aside).ok().map(Option::unwrap_or_default);
     let kill = checkpoint::load_or_set_aside::<Kill>(&dir.join(KILL_REASON_FILE));
     let kill = kill.inspect_err(aside).ok().flatten();
     task.recovered(container.to_owned(), updates, kill)

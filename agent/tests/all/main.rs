@@ -11,7 +11,6 @@ mod http;
 mod limits;
 mod meter;
 mod metrics;
-mod migration;
 mod nesting;
 mod rotation;
 mod support;

@@ -4,6 +4,7 @@ mod directory;
 mod docker;
 mod exec_sessions;
 mod files;
+mod version;
 
 pub use directory::Directory;
 pub(crate) use docker::DockerService;
@@ -16,9 +17,7 @@ use crate::{
     },
     driver::{AgentLink, CallError, Driver, Ended, Feed},
 };
-use headroom_allocator_core::{
-    command::Command, effect::AgentOrder, machine::Refusal, volume::VolumeName,
-};
+use headroom_allocator_core::{command::Command, effect::AgentOrder, machine::Refusal};
 use headroom_proto::v1::{
     self, AgentMessage, AllocatorMessage, agent_link_server::AgentLink as Service,
     agent_message::Message as In, allocator_message::Message as Out,
@@ -69,8 +68,10 @@ impl AgentService {
         let (mut hello, introduction, descriptions) = hello_in(hello)?;
         hello.key = key;
         hello.ip = ip_of(&introduction.address, from);
-        // Those of release 0.1.0 have no such name, and don't confirm that a volume is deleted.
-        let confirms_removals = !hello.instance.is_empty();
+        if let Err(refusal) = version::check(&introduction.version) {
+            warn!(hostname = hello.hostname, "refused an agent: {refusal}");
+            return Err(Status::failed_precondition(refusal.to_string()));
+        }
         let hostname = hello.hostname.clone();
         let (link, feed) = match self.driver.connect_agent(hello, descriptions).await {
             Ok(connected) => connected,
@@ -91,12 +92,8 @@ impl AgentService {
         info!(agent = %link.agent, hostname, address = introduction.address, "an agent registered");
         let (reads, waiting) = mpsc::channel(READ_QUEUE);
         self.directory.enter(link, introduction, reads);
-        let open = OpenStream {
-            link,
-            driver: self.driver.clone(),
-            directory: self.directory.clone(),
-            confirms_removals,
-        };
+        let open =
+            OpenStream { link, driver: self.driver.clone(), directory: self.directory.clone() };
         let orders = self.orders(link.epoch);
         Ok(Response::new(Outgoing::open(feed, waiting, orders, open)))
     }
@@ -287,7 +284,6 @@ impl Stream for Outgoing {
         };
         match feed.poll_next(context) {
             Poll::Ready(Some(order)) => {
-                open.note_sent(&order);
                 return Poll::Ready(Some(Ok(order_out(this.orders, open.link.agent, order))));
             }
             Poll::Ready(None) => {
@@ -318,21 +314,9 @@ struct OpenStream {
     link: AgentLink,
     driver: Driver,
     directory: Directory,
-    /// Whether the agent reports deleted volumes. For others the order itself is the end of a volume.
-    confirms_removals: bool,
 }
 
 impl OpenStream {
-    /// Notes an order that is on its way to the agent.
-    fn note_sent(&self, order: &AgentOrder) {
-        if let AgentOrder::DestroyVolume { role, volume } = order
-            && !self.confirms_removals
-        {
-            let name = VolumeName { role: role.clone(), id: volume.clone() };
-            self.tell(Command::VolumeRemoved(self.link.agent, name));
-        }
-    }
-
     fn tell(&self, command: Command) {
         let (driver, link) = (self.driver.clone(), self.link);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {

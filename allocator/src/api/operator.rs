@@ -592,15 +592,6 @@ impl Operator for OperatorService {
         request: Request<v1::ForgetCpuPeaksRequest>,
     ) -> Result<Response<v1::ForgetCpuPeaksResponse>, Status> {
         let id = agent_in(&request.get_ref().agent_id)?;
-        // The order came with the release that first reported warm-ups.
-        let ignores_it = self.driver.query(move |machine, _| {
-            let agent = machine.state().agents.get(id);
-            agent.is_some_and(|it| it.reported.is_some() && it.report.cpu_warmup.is_none())
-        });
-        if ignores_it.await? {
-            let text = format!("agent {id} is of a release that cannot do that; upgrade it");
-            return Err(Status::failed_precondition(text));
-        }
         let order = v1::ForgetCpuPeaks { epoch: self.driver.epoch().into() };
         self.directory.tell(id, Message::ForgetCpuPeaks(order))?;
         info!(target: AUDIT, agent = %id, "an operator has an agent forget its CPU peaks");

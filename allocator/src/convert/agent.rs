@@ -72,13 +72,9 @@ pub(crate) struct Introduction {
     pub(crate) rung: String,
     pub(crate) absences: Vec<v1::Absence>,
     pub(crate) address: String,
-    /// Fingerprint of the key that it will prove. Empty: it knows of no keys.
+    /// Fingerprint of the key that it will prove.
     pub(crate) key: String,
-    pub(crate) answers_docker: bool,
-    pub(crate) probes_directories: bool,
-    pub(crate) uploads_files: bool,
     pub(crate) runs_images: bool,
-    /// Empty: it copies no images into the store.
     pub(crate) image_architecture: String,
 }
 
@@ -135,9 +131,6 @@ pub(crate) fn hello_in(
         absences: absences.collect(),
         address: plain("hello.address", hello.address, MAX_NAME_BYTES)?,
         key: plain("hello.key", hello.key, MAX_NAME_BYTES)?,
-        answers_docker: hello.answers_docker,
-        probes_directories: hello.probes_directories,
-        uploads_files: hello.uploads_files,
         runs_images: hello.runs_images,
         image_architecture: cut(hello.image_architecture),
     };

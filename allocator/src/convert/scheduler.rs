@@ -17,10 +17,7 @@ use headroom_allocator_core::{
     seat::MAX_ROLES_A_FRAMEWORK,
     wants::MAX_WANTED,
 };
-use headroom_proto::{
-    jobs::{GANG_PREFIX, RUN_PREFIX},
-    v1,
-};
+use headroom_proto::v1;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -32,6 +29,9 @@ pub(crate) const MAX_NAMED: usize = 10_000;
 pub(crate) const ROLE_RULE: &str = "a role's name is up to 8 names between slashes, at most 255 bytes \
     in all; none is empty, \".\" or \"..\", starts with \"-\", or has white space, control characters or a \
     backslash, and \"*\" stands alone";
+
+/// Why a scheduler's call cannot have a job.
+pub(crate) const ONLY_FOR_SUBMISSIONS: &str = "is only for Jobs.SubmitJob and Jobs.RetryJob";
 
 pub(crate) fn framework_in(
     info: Option<v1::FrameworkInfo>,
@@ -45,7 +45,6 @@ pub(crate) fn framework_in(
         return Err(wrong("framework.name", "is empty"));
     }
     let is_job = info.job.is_some();
-    let queue_priority = queue_priority(&info);
     let capabilities = capabilities_of(&info);
     let roles = roles_in(info.role, info.roles)?;
     let terms = terms_in(&roles, info.terms, (info.constraints, info.minimum))?;
@@ -67,12 +66,11 @@ pub(crate) fn framework_in(
         minimums: terms.1,
         roles,
         person: plain("framework.login", info.login, MAX_NAME_BYTES)?,
-        queue_priority,
+        queue_priority: None,
         terms: Default::default(),
         payload: Vec::new(),
         is_job,
         hands_over: false,
-        job: Vec::new(),
     };
     Ok((id, info))
 }
@@ -87,13 +85,6 @@ const fn capabilities_of(info: &v1::FrameworkInfo) -> Capabilities {
         task_killing: true,
         leaves_results,
     }
-}
-
-/// A user's jobs are in one queue. At equal priority, a command whose user is waiting comes before queued jobs.
-fn queue_priority(info: &v1::FrameworkInfo) -> Option<i32> {
-    let is_batch = [RUN_PREFIX, GANG_PREFIX].iter().any(|prefix| info.name.starts_with(prefix))
-        && info.says_wants;
-    is_batch.then(|| info.priority.saturating_mul(2).saturating_add(1))
 }
 
 /// One role, or several; none named: "*".
@@ -149,7 +140,7 @@ pub(crate) fn update_in(request: v1::UpdateFrameworkRequest) -> Result<Command, 
         return Err(wrong("framework.framework_id", "is another than the caller's"));
     }
     if info.is_job {
-        return Err(wrong("framework.job", "can't change: subscribe with it"));
+        return Err(wrong("framework.job", ONLY_FOR_SUBMISSIONS));
     }
     at_most("suppressed_roles", request.suppressed_roles.len(), MAX_ROLES_A_FRAMEWORK)?;
     Ok(Command::UpdateFramework { caller, info, suppressed: request.suppressed_roles })

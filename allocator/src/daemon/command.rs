@@ -1,4 +1,4 @@
-//! The allocator as a program, called `headroom allocator` or `headroom-allocator`.
+//! The allocator as a program: `headroom allocator`.
 
 use crate::{
     config::{Config, Overrides},

@@ -43,6 +43,7 @@ use crate::{
     },
     config::Config,
     daemon::{leader, router::HttpServer, serve_error::ServeError},
+    migrate::MigrationSettings,
     state::{
         lease::Lease,
         peers::{Election, Peers},
@@ -175,7 +176,8 @@ impl Member<'_> {
         let (url, state_dir) = (self.url.clone(), Some(&*self.config.state_dir));
         let store = Ensemble::new(url, state_dir, candidacy.clone(), lease.clone())?;
         let key = self.socket.key();
-        let begun = spawn_blocking(move || Begun::new(store, &key)).await;
+        let settings = MigrationSettings::of(self.config);
+        let begun = spawn_blocking(move || Begun::new(store, &key, &settings)).await;
         match begun.map_err(|_| ServeError::CoreEnded)? {
             Err(
                 error @ (RegistryError::Deposed

@@ -3,7 +3,7 @@
 use crate::{
     access::{
         listeners::Socket,
-        rights::{OPEN, Settings, own_user},
+        rights::{OPEN, Settings},
     },
     api::{
         agents::Directory,
@@ -131,7 +131,6 @@ pub(crate) async fn lead(
         machine.state(),
         &records,
         Uuid::new_v4().as_u64_pair().1,
-        own_user(),
         Limits { store_retention_ms: millis(config.store_retention), ..Limits::default() },
     );
     let cluster_key = socket.tls.authority().cluster().clone();

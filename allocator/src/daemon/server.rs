@@ -8,13 +8,13 @@ use crate::{
         leader::{Running, lead},
         serve_error::ServeError,
     },
+    migrate::MigrationSettings,
     state::{
         lease::Lease,
         peers::Peers,
-        registry::{Begun, Embedded, OwnKey, RegistryError, Store as _},
+        registry::{Begun, Embedded, OwnKey, RegistryError},
     },
 };
-use headroom_allocator_core::record::Record;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tracing::warn;
 
@@ -51,9 +51,11 @@ pub(crate) async fn start(config: &Config) -> Result<Running, ServeError> {
 
 /// Opens the embedded registry and begins a new epoch. While the disk is full, it tries again.
 async fn open_registry(config: &Config, key: &OwnKey) -> Result<Begun, RegistryError> {
+    let settings = MigrationSettings::of(config);
     let mut has_told = false;
     loop {
-        match begin(config, key) {
+        match Embedded::open(&config.state_dir).and_then(|store| Begun::new(store, key, &settings))
+        {
             Err(full @ RegistryError::Full { .. }) => {
                 if !std::mem::replace(&mut has_told, true) {
                     warn!("cannot start yet: {full}");
@@ -63,23 +65,4 @@ async fn open_registry(config: &Config, key: &OwnKey) -> Result<Begun, RegistryE
             opened => return opened,
         }
     }
-}
-
-fn begin(config: &Config, key: &OwnKey) -> Result<Begun, RegistryError> {
-    let mut store = Embedded::open(&config.state_dir)?;
-    if store.found_format() == 1 {
-        store.commit(&recorded_settings(config))?;
-    }
-    Begun::new(store, key)
-}
-
-/// Allocators of format 1 recorded the settings of roles at each start, as if an operator had made them. Without
-/// these records the file counts again.
-fn recorded_settings(config: &Config) -> Vec<Record> {
-    let records = config.roles.iter().flat_map(|(name, role)| {
-        let has_quota = role.guarantee.is_some() || role.limit.is_some();
-        let quota = has_quota.then(|| Record::QuotaRemoved(name.clone()));
-        [Record::RoleReset(name.clone())].into_iter().chain(quota)
-    });
-    records.collect()
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     driver::metrics::DriverMetrics,
-    jobs::{Client, Jobs, Request},
+    jobs::{Jobs, Request},
     state::{
         history::{History, now_ms},
         view::View,
@@ -344,16 +344,18 @@ impl Loop {
     }
 
     fn subscribe(&mut self, now: Time, subscribing: Subscribing) {
-        let Subscribing { framework, info, job, suppressed, session, outlet, answer } = subscribing;
+        let Subscribing { framework, info, suppressed, session, outlet, answer } = subscribing;
         self.history.counts.subscribes(framework.is_some());
-        let client = Client { info: info.clone(), suppressed: suppressed.clone(), session };
+        let job =
+            framework.and_then(|id| self.jobs.engine.of_framework(id)).filter(|job| job.has_spec());
         let command = Command::Subscribe { framework, info, suppressed, session };
-        let ticket = if job.is_some() { self.gate.ask_all() } else { self.gate.ask(&command) };
+        let ticket = self.gate.ask(&command);
         let counts = self.history.count_command(&self.machine, &command);
         let result = match job {
-            Some(job) => self
-                .with_jobs(now, |jobs, core| jobs.subscribe(core, job, client))
-                .map(Reply::Framework),
+            Some(job) => Err(Refusal::Invalid(format!(
+                "the framework is that of job {}, whose tasks only the allocator launches",
+                job.number()
+            ))),
             None => self.machine.decide(now, command, &mut self.effects),
         };
         if let Ok(Reply::Framework(id)) = result {

@@ -126,13 +126,14 @@ mod tests {
         driver::{Driver, InitialConfig},
         state::{
             history::History,
-            registry::{Content, RegistryError, Store},
+            registry::{Changes, Content, RegistryError, Snapshot, Store},
         },
     };
     use headroom_allocator_core::{
         command::AgentHello,
         ids::AgentId,
         machine::{Machine, Settings},
+        record::FORMAT,
     };
     use std::time::Duration;
 
@@ -146,9 +147,16 @@ mod tests {
     }
 
     impl Store for Full {
-        fn load(&mut self) -> Result<Content, RegistryError> {
-            let records = vec![Record::Agent(AGENT, "n".into())];
-            Ok(Content { records, epoch: self.epoch, is_complete: true, ..Content::default() })
+        fn read(&mut self) -> Result<Snapshot, RegistryError> {
+            let record = Record::Agent(AGENT, "n".into());
+            let values = [(record.key(), record.value().expect("a value"))].into();
+            let content =
+                Content { values, epoch: self.epoch, is_complete: true, ..Content::default() };
+            Ok(Snapshot { path: "x".into(), format: FORMAT, content })
+        }
+
+        fn migrate(&mut self, _: Changes) -> Result<(), RegistryError> {
+            unreachable!("it has the present format")
         }
 
         fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), RegistryError> {

@@ -1,14 +1,13 @@
 //! What the jobs in a copy of the registry need besides it.
 
 use super::Jobs;
-use crate::state::history::now_ms;
 use headroom_allocator_core::{
     machine::{Machine, Settings},
     record::{NotRestored, Record},
-    time::Time,
+    time::{Time, millis},
 };
 use headroom_jobs::{context::Now, engine::NamedFiles, limits::Limits};
-use headroom_server::store::ObjectId;
+use headroom_server::{clock::since_1970, store::ObjectId};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -33,10 +32,12 @@ impl Contents {
     /// # Errors
     /// A record is damaged.
     pub fn of(records: &[Record]) -> Result<Self, NotRestored> {
-        let (mut machine, now) =
-            (Machine::new(Settings::default(), 1), Now { time: Time::ZERO, unix_ms: now_ms() });
+        let (mut machine, now) = (
+            Machine::new(Settings::default(), 1),
+            Now { time: Time::ZERO, unix_ms: millis(since_1970()) },
+        );
         machine.restore(now.time, records.iter().cloned())?;
-        let engine = Jobs::restore(now, machine.state(), records, 0, "", Limits::default())?.engine;
+        let engine = Jobs::restore(now, machine.state(), records, 0, Limits::default())?.engine;
         let live = engine.unfinished_below(u64::MAX).filter(|job| job.is_live() && job.has_spec());
         let mut live_jobs: Vec<_> = live
             .map(|job| LiveJob {

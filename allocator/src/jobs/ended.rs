@@ -1,9 +1,6 @@
 //! `GetEnded` for jobs: their attempts, which every leader has.
 
-use crate::{
-    convert::task::{reason_out, state_out},
-    state::task_archive::is_called,
-};
+use crate::convert::task::{reason_out, state_out};
 use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::{
     attempt::Attempt,
@@ -90,4 +87,16 @@ fn row(job: &Job, attempt: &Attempt) -> v1::EndedTask {
         has_own_volumes: attempt.has_anonymous_volumes
             || position.filter(is_at_home).is_some_and(|it| job.has_anonymous_volumes(it)),
     }
+}
+
+/// Whether somebody who looks for `name` means this task of this framework.
+pub(crate) fn is_called(task: &str, framework: &str, name: &str) -> bool {
+    let index = task.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+    let is_one_of = |index: &str| index.bytes().all(|byte| byte.is_ascii_digit());
+    let job = framework.split_once('-').map(|(_, job)| job);
+    name.is_empty()
+        || task == name
+        || framework == name
+        || job == Some(name)
+        || index.is_some_and(is_one_of)
 }

@@ -43,7 +43,7 @@ const CAUSES: [(Cause, v1::FailureCause); 4] = [
     (Cause::InputUnavailable, v1::FailureCause::InputUnavailable),
     (Cause::DiskLimit, v1::FailureCause::DiskLimit),
 ];
-pub(super) const KINDS: [(Kind, v1::JobKind); 6] = [
+pub(crate) const KINDS: [(Kind, v1::JobKind); 6] = [
     (Kind::Task, v1::JobKind::Task),
     (Kind::Service, v1::JobKind::Service),
     (Kind::Array, v1::JobKind::Array),

@@ -38,9 +38,6 @@ pub(super) fn names_in(job: &v1::Job) -> Result<Vec<String>, Wrong> {
     names.dedup();
     at_most(FIELD, names.len(), MAX_SECRETS_OF_JOB)?;
     names.iter().try_for_each(|name| check_name(name)).map_err(|error| wrong(FIELD, error))?;
-    if !names.is_empty() && !job.starts_at_once {
-        return Err(wrong(FIELD, "need `starts_at_once`"));
-    }
     Ok(names)
 }
 

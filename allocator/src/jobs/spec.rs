@@ -23,8 +23,8 @@ use headroom_jobs::{
 };
 use headroom_proto::{
     jobs::{
-        COMPOSE_PREFIX, GANG_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, MAX_OTHER_DIRECTORIES,
-        add_grant, job_name,
+        COMPOSE_PREFIX, GRANTS_VARIABLE, HOME_GRANTS_VARIABLE, MAX_OTHER_DIRECTORIES, add_grant,
+        job_name,
     },
     v1,
 };
@@ -45,15 +45,6 @@ const MAX_COMMAND_CHARS: usize = 200;
 const MAX_LABELS_BYTES: usize = 4 << 10;
 /// No client comes back for a job's framework: 100 years.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
-
-/// The name of a framework's job. `None`: it is no job.
-pub(crate) fn name_of(info: &FrameworkInfo) -> Option<&str> {
-    let is_ours = info.says_wants && info.payload.is_empty();
-    match job_name(&info.name) {
-        name if info.is_job => name.or(Some(&info.name)),
-        name => name.filter(|_| is_ours),
-    }
-}
 
 /// What `owner` submits with a framework, which `info` is the core's form of.
 ///
@@ -78,7 +69,7 @@ pub fn submission(
     at_most("framework.job.later_nodes.directories", directories, MAX_OTHER_DIRECTORIES + 1)?;
     let only = job.tasks.first().filter(|_| job.tasks.len() == 1).and_then(|one| one.task.as_ref());
     let summary = Summary {
-        name: name_of(info).unwrap_or(&info.name).to_owned(),
+        name: job_name(&info.name).unwrap_or(&info.name).to_owned(),
         kind: kind(&info.name, &job),
         owner,
         framework_name: info.name.clone(),
@@ -96,7 +87,6 @@ pub fn submission(
             .unwrap_or_default(),
         outputs: framework.outputs.clone(),
         optional_outputs: framework.optional_outputs.clone(),
-        inputs: std::mem::take(&mut framework.inputs),
         request_id: framework.request_id,
         parent_job: info.parent_job,
         opens_all_jobs: job.opens_all_jobs,
@@ -148,9 +138,7 @@ fn kind(framework: &str, job: &v1::Job) -> Kind {
     match () {
         () if framework.starts_with(COMPOSE_PREFIX) => Kind::Compose,
         () if job.gang.as_ref().is_some_and(|gang| gang.ranks_per_index > 0) => Kind::Array,
-        () if job.gang.is_some() || job.tasks.is_empty() && framework.starts_with(GANG_PREFIX) => {
-            Kind::Gang
-        }
+        () if job.gang.is_some() => Kind::Gang,
         () if has(|one| !one.schedule.is_empty()) => Kind::Cron,
         () if has(|one| one.first_index.is_some()) => Kind::Array,
         () if has(|one| one.always) => Kind::Service,
@@ -170,7 +158,7 @@ fn command_line(command: &v1::Command) -> String {
         .collect()
 }
 
-pub(super) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
+pub(crate) fn dependency_in(earlier: v1::EarlierJob) -> Dependency {
     Dependency {
         number: earlier.number,
         framework: earlier.framework_id.parse().ok(),
@@ -255,16 +243,14 @@ pub(crate) fn job_in(job: &v1::Job) -> Result<JobSpec, Wrong> {
         tasks.push(task);
     }
     let gang = job.gang.as_ref().map(gang_in).transpose()?;
-    let v1::Job { on_one_node, stays, lease_ms, starts_at_once, .. } = *job;
+    let v1::Job { on_one_node, stays, lease_ms, .. } = *job;
     let spec = JobSpec {
         tasks,
         gang,
         on_one_node,
         stays,
         lease_ms,
-        awaits_client: !starts_at_once,
         submitter: job.submitter.clone(),
-        format_8_inputs_from: Vec::new(),
         ..JobSpec::default()
     };
     if spec.array().is_none() {
@@ -344,7 +330,7 @@ fn positive(number: u32) -> Option<usize> {
     (number > 0).then_some(number as usize)
 }
 
-pub(super) fn task_in(
+pub(crate) fn task_in(
     field: &dyn Fn(&str) -> String,
     one: &v1::JobTask,
 ) -> Result<TaskSpec, Wrong> {
@@ -537,8 +523,8 @@ pub(super) fn framework(summary: &Summary, spec: &JobSpec) -> Result<FrameworkIn
     let (_, info) = framework_in(Some(described))?;
     // A service that has crashed must not wait for its owner's batch work. At equal priority, a job that somebody waits
     // for comes before queued ones.
-    let is_attended = spec.awaits_client || spec.lease_ms.is_some();
-    let is_batch = info.queue_priority.is_some() && spec.tasks.iter().all(|one| !one.always);
+    let is_attended = spec.lease_ms.is_some();
+    let is_batch = summary.kind != Kind::Compose && spec.tasks.iter().all(|one| !one.always);
     let priority = summary.priority.saturating_mul(2).saturating_add(is_attended.into());
     let templates = spec.tasks.iter().map(template);
     let (time_limits, leads_ms): (Vec<_>, Vec<_>) =
@@ -586,7 +572,6 @@ pub(crate) fn specification(job: &Job) -> v1::FrameworkInfo {
     });
     let described = v1::Job {
         tasks: spec.tasks.iter().map(task_out).collect(),
-        starts_at_once: !spec.awaits_client,
         on_one_node: spec.on_one_node,
         stays: job.stays(),
         hostname: header.hostname.clone(),

@@ -9,19 +9,21 @@ mod lock;
 mod own_key;
 pub mod transfer;
 
+pub use crate::migrate::{Changes, Values};
 pub use embedded::Embedded;
 pub(crate) use ensemble::Ensemble;
 pub(crate) use own_key::{CLUSTER_KEY, MEMBERS_PORT, OwnKey};
 pub use own_key::{KeyFile, replace_lost_key, restore_key};
 
+use crate::migrate::{self, MigrationSettings};
 use headroom_allocator_core::{
     epoch::Epoch,
-    record::{FORMAT, Newer, NotRestored, Record, Unreadable, Version, read_all},
+    record::{FORMAT, NotRestored, Record, Unreadable},
 };
 use headroom_client::discovery::EnsembleUrl;
-use std::{collections::BTreeMap, io, path::PathBuf, time::SystemTime};
+use std::{io, path::PathBuf, time::SystemTime};
 use thiserror::Error;
-use tracing::warn;
+use tracing::info;
 use uuid::Uuid;
 
 /// The file of an embedded registry, in a state directory.
@@ -29,20 +31,24 @@ pub(crate) const REGISTRY_FILE: &str = "registry.redb";
 /// The directory of the store, in a state directory.
 pub(crate) const STORE_DIR: &str = "inputs";
 
-/// Keys and values of records.
-pub type Values = BTreeMap<String, Vec<u8>>;
+/// What a store holds, in the format in which it holds that.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// The store's name in messages.
+    pub path: PathBuf,
+    /// The format of the values. It is at most [`FORMAT`].
+    pub format: u64,
+    /// It has no records yet.
+    pub content: Content,
+}
 
-/// What a store holds.
+/// What a store holds, in the present format.
 #[derive(Debug, Default)]
 pub struct Content {
     /// All records as they are stored.
     pub values: Values,
-    /// The records that this allocator knows, in any order.
+    /// The same records, in any order.
     pub records: Vec<Record>,
-    /// What only newer allocators know.
-    pub newer: Newer,
-    /// Which allocators can lead with these records.
-    pub version: Version,
     /// The cluster's id. None: a single allocator keeps the registry, and needs no id.
     pub cluster: Option<String>,
     /// The newest epoch that was begun; none: the store is new.
@@ -55,13 +61,28 @@ pub struct Content {
 }
 
 impl Content {
-    /// The content of a new store, but for its records.
+    /// Reads the records from the values.
     ///
     /// # Errors
     /// A record can't be read.
-    pub(crate) fn read(version: Version, values: Values) -> Result<Self, Unreadable> {
-        let (records, newer) = read_all(version, &values)?;
-        Ok(Self { values, records, newer, version, ..Self::default() })
+    pub(crate) fn with_records(self) -> Result<Self, Unreadable> {
+        let records = self.values.iter().map(|(key, value)| Record::read(key, value));
+        Ok(Self { records: records.collect::<Result<_, _>>()?, ..self })
+    }
+}
+
+impl Snapshot {
+    /// Returns the content. If it had to be migrated, also returns the changes that the store lacks.
+    fn open(
+        self,
+        settings: &MigrationSettings,
+    ) -> Result<(Content, Option<Changes>), RegistryError> {
+        let Self { path, format, mut content } = self;
+        let migration =
+            (format < FORMAT).then(|| migrate::run(format, &mut content.values, settings));
+        let changes = migration.transpose()?;
+        let content = content.with_records();
+        Ok((content.map_err(|source| RegistryError::Unreadable { path, source })?, changes))
     }
 }
 
@@ -71,7 +92,21 @@ pub trait Store: Send {
     ///
     /// # Errors
     /// It cannot be read.
-    fn load(&mut self) -> Result<Content, RegistryError>;
+    fn read(&mut self) -> Result<Snapshot, RegistryError>;
+
+    /// As [`Store::read`], in the present format. The store stays as it is.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    fn load(&mut self) -> Result<Content, RegistryError> {
+        Ok(self.read()?.open(&MigrationSettings::default())?.0)
+    }
+
+    /// Makes these changes and the present format durable, in one step.
+    ///
+    /// # Errors
+    /// The step failed, or its outcome is uncertain: [`Store::read`] says which.
+    fn migrate(&mut self, changes: Changes) -> Result<(), RegistryError>;
 
     /// Makes an epoch durable. From then on allocators of older epochs cannot commit.
     ///
@@ -110,21 +145,17 @@ pub fn begin(
     store: &mut dyn Store,
     heard: Option<u32>,
 ) -> Result<(Epoch, Vec<Record>), RegistryError> {
-    let content = store.load()?;
-    begin_with(store, content, heard)
+    let (content, migration) = store.read()?.open(&MigrationSettings::default())?;
+    begin_with(store, content, migration, heard)
 }
 
 fn begin_with(
     store: &mut dyn Store,
     content: Content,
+    migration: Option<Changes>,
     heard: Option<u32>,
 ) -> Result<(Epoch, Vec<Record>), RegistryError> {
-    let Content { records, newer, epoch, heard: known, is_complete, .. } = content;
-    if !newer.is_empty() {
-        warn!(
-            "a newer allocator has led this cluster. This one keeps what it does not know, without effect: {newer}"
-        );
-    }
+    let Content { records, epoch, heard: known, is_complete, .. } = content;
     let last = epoch.map_or(0, |epoch| epoch.number);
     let is_complete = is_complete && heard.is_none();
     let least = if epoch.is_none() { before_first() } else { 0 };
@@ -132,6 +163,10 @@ fn begin_with(
     let epoch = Epoch::after(epoch, &records, known, is_complete);
     let epoch = epoch.ok_or(RegistryError::LastEpoch { last })?;
     store.begin_epoch(epoch)?;
+    if let Some(changes) = migration {
+        info!(changed_records = changes.len(), "migrating the registry to format {FORMAT}");
+        store.migrate(changes)?;
+    }
     Ok((epoch, records))
 }
 
@@ -144,11 +179,15 @@ pub(crate) struct Begun {
 
 impl Begun {
     /// As [`begin`], for an allocator with this key. Without the cluster's, it changes nothing.
-    pub(crate) fn new(store: impl Store + 'static, key: &OwnKey) -> Result<Self, RegistryError> {
+    pub(crate) fn new(
+        store: impl Store + 'static,
+        key: &OwnKey,
+        settings: &MigrationSettings,
+    ) -> Result<Self, RegistryError> {
         let mut store = Box::new(store);
-        let content = store.load()?;
+        let (content, migration) = store.read()?.open(settings)?;
         key.check(&content.records)?;
-        let (epoch, records) = begin_with(&mut *store, content, None)?;
+        let (epoch, records) = begin_with(&mut *store, content, migration, None)?;
         Ok(Self { store, epoch, records })
     }
 }
@@ -217,14 +256,15 @@ pub enum RegistryError {
     /// A record contradicts the bounds or rules of this allocator.
     #[error("{0}; use the allocator that wrote it, or restore a copy of the registry")]
     NotRestored(#[from] NotRestored),
-    /// A newer allocator wrote it.
+    /// A later release has written it.
     #[error(
-        "registry {path} has records of format {found} that each leader must know, this allocator knows up to {FORMAT}; use the newer allocator"
+        "registry {path} has format {found}, and this allocator knows formats up to {FORMAT}; use the newer allocator, \
+         or restore a backup from before the upgrade"
     )]
     Newer {
         /// The file.
         path: PathBuf,
-        /// The format that it must know.
+        /// Its format.
         found: u64,
     },
     /// The cluster is closed, and belongs to another key.
@@ -293,6 +333,12 @@ pub enum RegistryError {
 impl RegistryError {
     /// Whether the registry can be reached, and what it holds is refused.
     fn is_about_content(&self) -> bool {
-        matches!(self, Self::Damaged { .. } | Self::Unreadable { .. } | Self::Newer { .. })
+        matches!(
+            self,
+            Self::Damaged { .. }
+                | Self::Unreadable { .. }
+                | Self::NotRestored(_)
+                | Self::Newer { .. }
+        )
     }
 }

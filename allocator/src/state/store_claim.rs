@@ -16,7 +16,7 @@ pub(crate) enum Location {
     Directory,
     /// With its URL.
     Bucket(String),
-    /// Release 0.6 did not record which one.
+    /// A migrated registry has used a bucket, and the first survey finds out which one.
     UnknownBucket,
 }
 
@@ -63,8 +63,13 @@ impl StoreClaim {
         if let Some(claim) = find(records, CLAIM_RECORD) {
             return Self { name, ..claim };
         }
-        let location = if name.is_some() { Location::UnknownBucket } else { Location::Directory };
-        Self { name, location, copy_id: None, adoptions: 0, leases: Vec::new() }
+        Self {
+            name,
+            location: Location::Directory,
+            copy_id: None,
+            adoptions: 0,
+            leases: Vec::new(),
+        }
     }
 
     #[must_use]

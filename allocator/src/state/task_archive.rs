@@ -10,6 +10,7 @@
 
 mod files;
 
+use crate::jobs::ended::is_called;
 use files::Files;
 use headroom_proto::v1::{self, Reason, TaskState};
 use serde::{Deserialize, Serialize};
@@ -58,18 +59,6 @@ impl TaskArchive {
     fn state(&self) -> TaskState {
         TaskState::from_str_name(&self.state).unwrap_or_default()
     }
-}
-
-/// Whether somebody who looks for `name` means this task of this framework.
-pub(crate) fn is_called(task: &str, framework: &str, name: &str) -> bool {
-    let index = task.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
-    let is_one_of = |index: &str| index.bytes().all(|byte| byte.is_ascii_digit());
-    let job = framework.split_once('-').map(|(_, job)| job);
-    name.is_empty()
-        || task == name
-        || framework == name
-        || job == Some(name)
-        || index.is_some_and(is_one_of)
 }
 
 /// How many tasks an answer has at most.

@@ -51,7 +51,6 @@ struct Apis {
     server: Server,
     agent: Agent,
     framework: Framework,
-    _job: Framework,
     _dir: tempfile::TempDir,
 }
 
@@ -79,8 +78,8 @@ impl Apis {
         let launch = agent.launch().await;
         agent.status(&launch, v1::TaskState::Running, 1).await;
         framework.update().await;
-        let job = server.framework(hidden_job()).await.unwrap();
-        Self { server, agent, framework, _job: job, _dir: dir }
+        server.submit(hidden_job()).await.unwrap();
+        Self { server, agent, framework, _dir: dir }
     }
 
     fn address(&self) -> SocketAddr {
@@ -140,9 +139,7 @@ impl Apis {
                 v1::GetJobRequest { job, ..Default::default() }.encode_to_vec()
             }
             // All calls of frameworks begin with the caller.
-            _ if method.starts_with("Scheduler/") => {
-                v1::TeardownRequest { caller, exit_code: None }.encode_to_vec()
-            }
+            _ if method.starts_with("Scheduler/") => v1::TeardownRequest { caller }.encode_to_vec(),
             _ => Vec::new(),
         }
     }

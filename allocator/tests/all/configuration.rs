@@ -147,8 +147,8 @@ fn variables_come_between_flags_and_file() {
     let file = dir.path().join("allocator.toml");
     fs::write(&file, "step = \"1s\"").unwrap();
     let run = |flags: &[&str]| {
-        let output = Command::new(headroom_harness::binaries::find("headroom-allocator"))
-            .arg("--config")
+        let output = Command::new(headroom_harness::binaries::find("headroom"))
+            .args(["allocator", "--config"])
             .arg(&file)
             .args(flags)
             .env("HEADROOM_STEP", "7ms")

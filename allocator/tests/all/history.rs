@@ -135,7 +135,7 @@ async fn what_is_over_is_remembered_with_its_statuses_and_times() {
     assert_eq!(told(address, "/tasks?task_id=t").await["tasks"][0]["name"], "shop");
 
     let caller = framework.caller();
-    framework.client.teardown(v1::TeardownRequest { caller, exit_code: None }).await.unwrap();
+    framework.client.teardown(v1::TeardownRequest { caller }).await.unwrap();
     let all = state(address).await;
     assert_eq!(all["frameworks"], json!([]));
     let told_of = &all["completed_frameworks"][0];
@@ -164,7 +164,7 @@ async fn operators_see_ended_tasks_of_forgotten_frameworks() {
         agent.status(&launch, TaskState::Finished, 1).await;
         framework.update().await;
         let caller = framework.caller();
-        framework.client.teardown(v1::TeardownRequest { caller, exit_code: None }).await.unwrap();
+        framework.client.teardown(v1::TeardownRequest { caller }).await.unwrap();
     }
     let tasks = server.cluster().await.tasks;
     let rows = tasks.iter().map(|task| (&*task.task_id, &*task.framework_name, task.state()));

@@ -1,4 +1,4 @@
-//! Jobs: the allocator starts their tasks while nobody is subscribed as their framework.
+//! Jobs: the allocator starts their tasks.
 
 use crate::support::{Agent, Server, config, hello, info, resources, task};
 use headroom_allocator::Config;
@@ -36,11 +36,11 @@ async fn next_launch(agent: &mut Agent) -> v1::Launch {
 }
 
 #[tokio::test]
-async fn a_task_starts_without_its_client_and_again_after_a_failure() {
+async fn a_task_starts_again_after_a_failure() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let mut agent = server.agent(hello("n1")).await.unwrap();
-    drop(server.framework(framework(job(vec![job_task("t")]))).await.unwrap());
+    server.submit(framework(job(vec![job_task("t")]))).await.unwrap();
     for uuid in [1, 3] {
         let launch = next_launch(&mut agent).await;
         assert_eq!(launch.task_info().unwrap().task_id, "t");
@@ -61,17 +61,14 @@ async fn a_job_waits_until_another_one_has_ended_well() {
 async fn retry_a_dependency(awaits_end: bool) {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
-    let once = |name| v1::JobTask { retries: 0, ..job_task(name) };
-    let queued = |earlier: Vec<v1::EarlierJob>, name| {
-        framework(v1::Job { starts_at_once: true, earlier, ..job(vec![once(name)]) })
+    let once = |name: &str| v1::JobTask { retries: 0, ..job_task(name) };
+    let queued = |earlier: Vec<v1::EarlierJob>, name: &str| v1::FrameworkInfo {
+        name: name.to_owned(),
+        ..framework(v1::Job { earlier, ..job(vec![once(name)]) })
     };
-    let first = server.framework(queued(Vec::new(), "first")).await.unwrap().caller.framework_id;
-    let earlier = v1::EarlierJob {
-        framework_id: first.clone(),
-        name: "first".to_owned(),
-        ..Default::default()
-    };
-    drop(server.framework(queued(vec![earlier], "second")).await.unwrap());
+    let first = server.submit(queued(Vec::new(), "first")).await.unwrap();
+    let earlier = v1::EarlierJob { number: first.number, ..Default::default() };
+    server.submit(queued(vec![earlier], "second")).await.unwrap();
     let mut agent = server.agent(hello("n1")).await.unwrap();
     let launch = next_launch(&mut agent).await;
     assert_eq!(launch.task_info().unwrap().task_id, "first");
@@ -81,14 +78,13 @@ async fn retry_a_dependency(awaits_end: bool) {
         let after = jobs.flat_map(|one| one.after.iter().map(|after| after.task_id.clone()));
         after.collect::<Vec<_>>()
     };
-    server.until("the second one waits", |cluster| waits(cluster) == ["f"]).await;
-    // Whether its end was noted already or not, it runs again. Both jobs have one name.
+    server.until("the second one waits", |cluster| waits(cluster) == ["first"]).await;
+    // Whether its end was noted already or not, it runs again.
     if awaits_end {
         server.until("the first one has ended", |cluster| cluster.frameworks.len() == 1).await;
     }
-    let again = v1::Job { again: vec!["first".to_owned()], ..job(Vec::new()) };
-    let again = v1::FrameworkInfo { framework_id: first, ..framework(again) };
-    drop(server.framework(again).await.unwrap());
+    let job = Some(v1::JobSelector { number: first.number, ..Default::default() });
+    server.jobs().retry_job(v1::RetryJobRequest { job, ..Default::default() }).await.unwrap();
     let launch = next_launch(&mut agent).await;
     assert_eq!(launch.task_info().unwrap().task_id, "first");
     agent.status(&launch, TaskState::Finished, 2).await;
@@ -106,8 +102,8 @@ async fn a_new_description_replaces_only_what_it_changes() {
     let mut agent = server.agent(hello("n1")).await.unwrap();
     let after = vec![v1::After { task_id: "db".to_owned(), ..Default::default() }];
     let tasks = vec![job_task("db"), v1::JobTask { after, ..job_task("web") }];
-    let first = v1::Job { on_one_node: true, starts_at_once: true, ..job(tasks) };
-    drop(server.framework(framework(first.clone())).await.unwrap());
+    let first = v1::Job { on_one_node: true, ..job(tasks) };
+    server.submit(framework(first.clone())).await.unwrap();
     let (mut uuid, mut running) = (0, Vec::new());
     for name in ["db", "web"] {
         let launch = next_launch(&mut agent).await;
@@ -121,7 +117,7 @@ async fn a_new_description_replaces_only_what_it_changes() {
     next.tasks[1].task.as_mut().unwrap().name = "new".to_owned();
     next.tasks.push(job_task("cache"));
     let framework_id = server.cluster().await.frameworks[0].framework_id.clone();
-    drop(server.framework(v1::FrameworkInfo { framework_id, ..framework(next) }).await.unwrap());
+    server.submit(v1::FrameworkInfo { framework_id, ..framework(next) }).await.unwrap();
     let (mut launched, mut killed) = (Vec::new(), Vec::new());
     while launched.len() < 2 {
         match agent.order().await.unwrap() {
@@ -161,7 +157,6 @@ async fn a_wrong_job_is_refused_by_name() {
         ("job.tasks", job(vec![job_task("t"), job_task("t")])),
         ("job.tasks[0].task", with(&|task| task.task = None)),
         ("job.tasks[0].after", with(&|task| task.after.push(itself.clone()))),
-        ("job.tasks[0].wanted.name", wanted(|wanted| wanted.name.clear())),
         ("job.tasks[0].wanted.ports", wanted(|wanted| wanted.ports = u32::MAX)),
         ("resources", wanted(|wanted| wanted.resources = None)),
         (
@@ -172,7 +167,7 @@ async fn a_wrong_job_is_refused_by_name() {
             }),
         ),
     ] {
-        let refused = server.framework(framework(wrong)).await.err().expect(named);
+        let refused = server.submit(framework(wrong)).await.expect_err(named);
         assert_eq!(refused.code(), Code::InvalidArgument, "{named}");
         assert!(refused.message().contains(named), "{named}: {}", refused.message());
     }
@@ -189,8 +184,8 @@ async fn a_job_of_one_node_moves_as_a_whole_when_that_is_lost() {
         agents.push(server.agent(hello(name)).await.unwrap());
     }
     let tasks = vec![job_task("a"), job_task("b")];
-    let job = v1::Job { on_one_node: true, starts_at_once: true, ..job(tasks) };
-    drop(server.framework(framework(job)).await.unwrap());
+    let job = v1::Job { on_one_node: true, ..job(tasks) };
+    server.submit(framework(job)).await.unwrap();
     while !agents.is_empty() {
         let nodes: Vec<_> = agents.iter().map(|agent| agent.id.clone()).collect();
         let places = |cluster: &v1::Cluster| {
@@ -207,5 +202,24 @@ async fn a_job_of_one_node_moves_as_a_whole_when_that_is_lost() {
             agent.status(&launch, TaskState::Running, uuid).await;
         }
     }
+    server.running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_scheduler_can_neither_bring_a_job_nor_take_one_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path()).await;
+    let described = || framework(job(vec![job_task("t")]));
+    let refused = server.framework(described()).await.err().expect("it has a job");
+    assert!(refused.message().contains("Jobs.SubmitJob"), "{refused}");
+    let framework_id = server.submit(described()).await.unwrap().framework_id;
+    let refused = server.framework(v1::FrameworkInfo { framework_id, ..info("f") }).await.err();
+    assert!(refused.expect("it is a job's").message().contains("job 1"));
+
+    // Its name does not make a framework a job.
+    let _plain =
+        server.framework(v1::FrameworkInfo { says_wants: true, ..info("run-mine") }).await.unwrap();
+    let listed = server.jobs().list_jobs(v1::ListJobsRequest::default()).await.unwrap();
+    assert_eq!(listed.into_inner().jobs.len(), 1);
     server.running.stop().await.unwrap();
 }

@@ -14,8 +14,6 @@ use std::{
     time::Duration,
 };
 
-const PROGRAM: &str = "headroom-allocator";
-
 /// An allocator whose log goes to a file.
 struct Program {
     child: Child,
@@ -27,7 +25,8 @@ impl Program {
     async fn start(dir: &Path, flags: &[&str]) -> Self {
         let file = dir.join("allocator.log");
         let before = fs::read_to_string(&file).unwrap_or_default().len();
-        let mut command = Command::new(headroom_harness::binaries::find(PROGRAM));
+        let mut command = Command::new(headroom_harness::binaries::find("headroom"));
+        command.arg("allocator");
         command.args(["--listen", "127.0.0.1:0", "--state-dir"]).arg(dir.join("state"));
         command.arg("--log-file").arg(&file).args(flags);
         let child = command.stderr(Stdio::piped()).spawn().unwrap();
@@ -143,7 +142,8 @@ async fn a_long_log_is_read_in_parts_and_downloaded_whole() {
 fn a_file_that_can_not_be_written_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("none/x.log");
-    let mut command = Command::new(headroom_harness::binaries::find(PROGRAM));
+    let mut command = Command::new(headroom_harness::binaries::find("headroom"));
+    command.arg("allocator");
     command.args(["--listen", "127.0.0.1:0", "--state-dir"]).arg(dir.path());
     let output = command.arg("--log-file").arg(&file).output().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();

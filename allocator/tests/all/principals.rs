@@ -201,8 +201,8 @@ async fn a_job_needs_the_rights_of_its_launches() {
             user: "nobody".to_owned(),
             ..jobs::framework(jobs::job(vec![task]))
         };
-        let request = v1::SubscribeRequest { framework: Some(framework), ..Default::default() };
-        server.scheduler().subscribe(as_marathon(request)).await.err()
+        let request = v1::SubmitJobRequest { specification: Some(framework), ..Default::default() };
+        server.jobs().submit_job(as_marathon(request)).await.err()
     };
     let root = refusal("root").await.unwrap();
     assert_eq!(root.code(), Code::PermissionDenied, "{root}");

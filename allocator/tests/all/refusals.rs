@@ -198,8 +198,7 @@ async fn wrong_callers_are_refused() {
         let revived =
             client.revive(v1::ReviveRequest { caller: caller.clone(), ..Default::default() }).await;
         assert_eq!(revived.unwrap_err().code(), code, "{caller:?}");
-        let torn =
-            client.teardown(v1::TeardownRequest { caller: caller.clone(), exit_code: None }).await;
+        let torn = client.teardown(v1::TeardownRequest { caller: caller.clone() }).await;
         assert_eq!(torn.unwrap_err().code(), code, "{caller:?}");
     }
     assert_eq!(
@@ -222,10 +221,7 @@ async fn wrong_callers_are_refused() {
         .revive(v1::ReviveRequest { caller: framework.caller(), ..Default::default() })
         .await
         .unwrap();
-    client
-        .teardown(v1::TeardownRequest { caller: framework.caller(), exit_code: None })
-        .await
-        .unwrap();
+    client.teardown(v1::TeardownRequest { caller: framework.caller() }).await.unwrap();
     assert!(server.cluster().await.frameworks.is_empty());
     server.running.stop().await.unwrap();
 }
@@ -318,4 +314,19 @@ async fn a_framework_that_does_not_read_is_dropped() {
     };
     assert_eq!(last.code(), Code::ResourceExhausted, "{}", last.message());
     tokio::time::timeout(LONG, server.running.stop()).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn an_agent_from_before_the_last_release_is_told_to_upgrade() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path()).await;
+    let of = |version: &str| v1::Hello { version: version.to_owned(), ..hello("n") };
+    let refused = server.agent(of("0.9.0")).await.err().expect("it is too old");
+    assert!(
+        refused.message().contains("version 0.9.0, and this allocator needs 0.13.0"),
+        "{refused}"
+    );
+    assert!(server.cluster().await.agents.is_empty());
+    assert!(server.agent(of("0.13.0")).await.is_ok());
+    server.running.stop().await.unwrap();
 }

@@ -5,7 +5,6 @@ use headroom_proto::v1::{
     self, AcceptRequest, Operation, Parts, ReserveRequest, Reserved, allocator_message::Message,
     operation::Operation as Kind,
 };
-use std::time::Duration;
 
 fn part(role: &str, resources: v1::Resources) -> Reserved {
     let reservation = v1::Reservation { role: role.to_owned(), ..Default::default() };
@@ -117,17 +116,6 @@ async fn a_framework_creates_uses_and_destroys_a_volume() {
             other => panic!("not the end of a volume: {other:?}"),
         }
     }
-    // Agents of release 0.1.0, as this one, never say that it is deleted. Its name was blocked for ever.
-    let create = || request(&agent.id, operation(Kind::Create, volume("db", "v1", 50.0)));
-    let mut created = server.operator().reserve(create()).await;
-    for _ in 0..200 {
-        if created.is_ok() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-        created = server.operator().reserve(create()).await;
-    }
-    created.unwrap();
     server.running.stop().await.unwrap();
 }
 

@@ -133,7 +133,7 @@ async fn a_framework_that_was_torn_down_stays_so() {
     let first = Server::start(dir.path()).await;
     let framework = first.framework(info("f")).await.unwrap();
     let caller = framework.caller();
-    first.scheduler().teardown(v1::TeardownRequest { caller, exit_code: None }).await.unwrap();
+    first.scheduler().teardown(v1::TeardownRequest { caller }).await.unwrap();
     first.running.stop().await.unwrap();
 
     let second = Server::start(dir.path()).await;
@@ -228,7 +228,7 @@ async fn a_registry_in_a_newer_format_is_refused() {
     let database = redb::Database::open(dir.path().join("registry.redb")).unwrap();
     let write = database.begin_write().unwrap();
     let meta = redb::TableDefinition::<&str, u64>::new("meta");
-    write.open_table(meta).unwrap().insert("needs", 99).unwrap();
+    write.open_table(meta).unwrap().insert("format", 99).unwrap();
     write.commit().unwrap();
     drop(database);
     let refused = start(&config(dir.path())).await.unwrap_err();

@@ -88,6 +88,15 @@ impl Server {
         Framework::subscribe(self.scheduler(), info).await
     }
 
+    pub(crate) fn jobs(&self) -> v1::jobs_client::JobsClient<Channel> {
+        v1::jobs_client::JobsClient::new(self.channel.clone())
+    }
+
+    pub(crate) async fn submit(&self, job: v1::FrameworkInfo) -> Result<v1::JobRecord, Status> {
+        let request = v1::SubmitJobRequest { specification: Some(job), ..Default::default() };
+        Ok(self.jobs().submit_job(request).await?.into_inner())
+    }
+
     /// The agent `n1` and the framework `f`, which has launched a task there.
     pub(crate) async fn launched(&self, task: v1::TaskInfo) -> (Agent, Framework, v1::Launch) {
         let mut agent = self.agent(hello("n1")).await.unwrap();

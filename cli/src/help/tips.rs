@@ -2,7 +2,14 @@
 
 use clap::error::{ContextKind, ContextValue, Error};
 
-const TIPS: [(&[&str], &str); 8] = [
+const TIPS: &[(&[&str], &str)] = &[
+    (&["tasks", "list", "ls"], "`headroom ps` lists tasks, and `headroom job list` jobs"),
+    (&["describe"], "`headroom inspect JOB` describes a job"),
+    (&["port-forward"], "`headroom forward` reaches a server in a task"),
+    (&["stop", "cancel"], "`headroom kill JOB` cancels a job"),
+    (&["info", "cluster"], "`headroom status` shows the cluster"),
+    (&["services"], "`headroom owners` lists the nodes' own services"),
+    (&["node"], "`headroom nodes` lists nodes"),
     (
         &["rm", "delete", "remove"],
         "`headroom kill JOB` cancels a job, and `headroom job delete JOB` deletes it",

@@ -10,8 +10,6 @@ use std::{env, fs, io};
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
-use crate::text_file::decode;
-
 /// They come last, so a `!` in any of Git's files sends them.
 const USUAL_SECRETS: &str = ".env\n.env.*\n.ssh\n.aws\n.netrc\n.git-credentials\n**/.config/headroom\n**/headroom/member.key\n**/headroom/python.json";
 
@@ -119,9 +117,8 @@ fn read(base: &Path, file: &Path, ignores_case: bool) -> io::Result<Option<Rc<Gi
     }
     let bytes = fs::read(file).map_err(naming(file))?;
     // Git cannot read UTF-16, but its author means the same. Other encodings usually differ only in comments.
-    let text =
-        decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
-    Ok(Some(parse(base, text.trim_start_matches('\u{feff}'), ignores_case)))
+    let text = encoding_rs::UTF_8.decode(&bytes).0;
+    Ok(Some(parse(base, &text, ignores_case)))
 }
 
 fn parse(base: &Path, text: &str, ignores_case: bool) -> Rc<Gitignore> {

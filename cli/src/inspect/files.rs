@@ -68,15 +68,7 @@ pub(super) fn outputs(target: &Target, manifest: Option<&Manifest>) -> String {
     let place = match (of_task, manifest) {
         (Some(results), _) => of_results(results),
         (None, Some(manifest)) if !target.is_task => of_manifest(manifest, &target.job),
-        (None, Some(_)) => String::new(),
-        // An allocator before 0.7.0.
-        (None, None) => {
-            let last = target
-                .task
-                .as_ref()
-                .map_or(target.job.last_attempt.as_deref(), |it| it.attempts.last());
-            last.and_then(of_attempt).unwrap_or_default()
-        }
+        (None, _) => String::new(),
     };
     let paths = target.job.outputs.join(", ");
     if place.is_empty() { paths } else { format!("{paths} ({place})") }

@@ -109,11 +109,6 @@ pub(super) async fn pause(
         job.map_err(|status| job_client::failure(client, ACTION, &status, &args.job))?.into_inner();
     let JobRecord { name, number, owner, held_by, .. } = job;
     let is_held = !held_by.is_empty();
-    if hold && !is_held {
-        let message =
-            format!("the allocator's release knows no holds, so {name} is only paused; upgrade it");
-        return Err(Failure::Call { action: ACTION, message });
-    }
     let record = json!({ "job": name, "number": number, "paused": paused, "held": is_held });
     output.either(&record, || match pause {
         PauseKind::Pause => format!("paused {name}: no task starts, and running ones continue"),

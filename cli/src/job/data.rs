@@ -150,8 +150,7 @@ impl Situation<'_> {
     /// A volume must not be created while its data is there under another name, nor if it is external.
     fn check_names(&self) -> Result<(), String> {
         let (project, inventory) = (self.project, self.inventory);
-        let is_complete =
-            !inventory.is_guessed && inventory.answered().count() == inventory.nodes.len().max(1);
+        let is_complete = inventory.answered().count() == inventory.nodes.len().max(1);
         for name in inventory::declared(project) {
             if let Some(former) = inventory::former_name(project, name)
                 && let Some(holder) = inventory.holders(&former).next()

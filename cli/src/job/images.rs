@@ -88,7 +88,7 @@ pub(super) async fn prepare(
                 let message = format!("service {service} on {hostname}: {why}");
                 return Err(Failure::Call { action: "nothing was changed", message });
             }
-            Answer::Docker(Reply::Project(_)) | Answer::Silent | Answer::Unsupported => {}
+            Answer::Docker(Reply::Project(_)) | Answer::Silent | Answer::Denied => {}
         }
     }
     Ok(())

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headroom_compose::file::Project;
 use headroom_proto::v1::{
-    AgentState, EndedTask, FindProject, NodeVolume, ProjectOnNode, TaskState,
-    docker_reply::Result as Reply, docker_request::Kind,
+    AgentState, EndedTask, FindProject, ProjectOnNode, TaskState, docker_reply::Result as Reply,
+    docker_request::Kind,
 };
 
 use super::listing::{self, Known};
@@ -21,8 +21,6 @@ pub(super) struct Inventory {
     pub(super) nodes: BTreeMap<String, Result<ProjectOnNode, String>>,
     /// The project's last run left anonymous volumes.
     pub(super) had_own_volumes: bool,
-    /// Some nodes are too old to be asked: only the history speaks for them.
-    pub(super) is_guessed: bool,
     /// The nodes were told to keep the anonymous volumes of the project's present containers for its instances.
     pub(super) has_adopted: bool,
 }
@@ -33,7 +31,7 @@ pub(super) fn declared(project: &Project) -> BTreeSet<&str> {
     keys.filter_map(|key| Some(project.volumes.get(key)?.name.as_str())).collect()
 }
 
-/// What an earlier release called a volume, if it spelt the project's name otherwise.
+/// The name of a volume that was made under the project's name as it is written, and not as Docker Compose spells it.
 pub(super) fn former_name(project: &Project, volume: &str) -> Option<String> {
     let key = volume.strip_prefix(&project.name)?.strip_prefix('_')?;
     Some(format!("{}_{key}", project.written_name.as_ref()?))
@@ -47,10 +45,6 @@ fn request(project: &Project, known: Option<&Known>, adopts: bool) -> FindProjec
         project: project.name.clone(),
         volumes: volumes.collect(),
         adopt: adopts && known.is_none(),
-        adopt_of_framework_id: known
-            .filter(|_| adopts)
-            .map(|known| known.framework_id.clone())
-            .unwrap_or_default(),
     }
 }
 
@@ -80,23 +74,21 @@ impl Inventory {
                 return Ok(inventory);
             }
         }
-        let too_old = inventory.ask(client, find, &nodes).await?;
+        inventory.ask(client, find, &nodes).await?;
         if known.is_none() {
             let ended = past_runs::of(client, &listing::framework_name(&project.name)).await;
-            inventory.add_last_run(project, &ended.unwrap_or_default(), &too_old);
+            inventory.add_last_run(project, &ended.unwrap_or_default());
         }
         Ok(inventory)
     }
 
-    /// Returns the hostnames of the nodes that are too old for it.
-    async fn ask<'a>(
+    async fn ask(
         &mut self,
         client: &Client,
         find: &FindProject,
-        nodes: &[&'a AgentState],
-    ) -> Result<Vec<&'a str>, Failure> {
+        nodes: &[&AgentState],
+    ) -> Result<(), Failure> {
         let requests = nodes.iter().map(|node| Request::to(node, Kind::FindProject(find.clone())));
-        let mut too_old = Vec::new();
         for (node, answer) in
             nodes.iter().zip(node_docker::ask_all(client, requests.collect()).await?)
         {
@@ -104,22 +96,18 @@ impl Inventory {
                 Answer::Docker(Reply::Project(found)) => Ok(found),
                 Answer::Docker(Reply::Error(why)) => Err(why),
                 Answer::Silent => Err("its agent does not answer".to_owned()),
-                Answer::Unsupported | Answer::Docker(Reply::ImageId(_)) => {
-                    too_old.push(node.hostname.as_str());
-                    continue;
-                }
+                Answer::Denied | Answer::Docker(Reply::ImageId(_)) => continue,
             };
             // No service runs on a node that only lends. A node that was installed anew has two agents for a while.
             if found.is_ok() || !node.lends_only && !self.nodes.contains_key(&node.hostname) {
                 self.nodes.insert(node.hostname.clone(), found);
             }
         }
-        self.is_guessed |= !too_old.is_empty();
-        Ok(too_old)
+        Ok(())
     }
 
     /// A lost node is in no list of the cluster, but the history has where each task ran last.
-    fn add_last_run(&mut self, project: &Project, ended: &[EndedTask], too_old: &[&str]) {
+    fn add_last_run(&mut self, project: &Project, ended: &[EndedTask]) {
         let ran: Vec<_> = ended
             .iter()
             .filter(|one| {
@@ -132,25 +120,18 @@ impl Inventory {
             let stem = last.task_id.rsplit_once('-').map(|(stem, _)| stem).unwrap_or_default();
             let service =
                 project.services.iter().find(|it| stem == format!("{}-{}", project.name, it.name));
-            let keys = service.into_iter().flat_map(spreading::volumes);
-            let names = keys.filter_map(|key| Some(project.volumes.get(key)?.name.clone()));
-            let volumes: Vec<_> =
-                names.map(|name| NodeVolume { name, ..NodeVolume::default() }).collect();
-            if service.is_none() || volumes.is_empty() && !last.has_own_volumes {
+            let mut keys = service.into_iter().flat_map(spreading::volumes);
+            let has_named_volumes = keys.any(|key| project.volumes.contains_key(key));
+            if service.is_none() || !has_named_volumes && !last.has_own_volumes {
                 continue;
             }
             self.had_own_volumes |= last.has_own_volumes;
-            let is_old = too_old.contains(&last.hostname.as_str());
-            let node = self.nodes.entry(last.hostname.clone()).or_insert_with(|| match is_old {
-                true => Ok(ProjectOnNode::default()),
-                false => Err(format!(
+            self.nodes.entry(last.hostname.clone()).or_insert_with(|| {
+                Err(format!(
                     "{} ran there last, and the node is lost or has no Docker now",
                     last.task_id
-                )),
+                ))
             });
-            node.iter_mut()
-                .filter(|_| is_old)
-                .for_each(|node| node.volumes.extend(volumes.clone()));
         }
     }
 

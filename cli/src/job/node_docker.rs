@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use headroom_client::is_unknown_call;
 use headroom_proto::v1::{
     AgentState, AskDockerRequest, DockerRequest, docker_reply, docker_request::Kind,
 };
@@ -31,8 +30,8 @@ pub(super) enum Answer {
     Docker(docker_reply::Result),
     /// The agent is not connected, or does not answer.
     Silent,
-    /// The agent or the allocator is of a release without such requests.
-    Unsupported,
+    /// The caller may not use Docker, and hears so when the job is submitted.
+    Denied,
 }
 
 impl Request {
@@ -76,8 +75,7 @@ async fn ask(client: &Client, request: Request) -> Result<Answer, Failure> {
             Err(status) => match status.code() {
                 Code::DeadlineExceeded | Code::ResourceExhausted => misses += 1,
                 Code::Unavailable => break,
-                // Who may not use Docker hears so when the job is submitted.
-                _ if is_unknown_call(&status) => return Ok(Answer::Unsupported),
+                Code::PermissionDenied => return Ok(Answer::Denied),
                 _ => {
                     return Err(client.failure(
                         "cannot ask a node's Docker",

@@ -11,7 +11,7 @@ use crate::state;
 /// An array with fewer live tasks keeps its rows.
 const LEAST_FOLDED: u32 = 5;
 
-/// The arrays that are folded, by framework. An older allocator lists none.
+/// The arrays that are folded, by framework.
 pub(super) async fn read(client: &Client) -> BTreeMap<String, JobRecord> {
     let (jobs, _) = crate::job_client::list(client, ListJobsRequest::default(), usize::MAX)
         .await

@@ -1,6 +1,5 @@
 //! Where one job stands in the queue, for `why` and `inspect`.
 
-use headroom_client::is_unknown_call;
 use headroom_proto::v1::{Blocker, GetQueueRequest, QueueState, QueuedJob};
 use headroom_server::clock::since_1970;
 use serde::Serialize;
@@ -35,16 +34,13 @@ impl Position {
             .await
     }
 
-    /// `None`: it requests no resources or can never start, or the allocator is too old to have a queue.
+    /// `None`: it requests no resources or can never start.
     async fn find(filter: GetQueueRequest, client: &Client) -> Result<Option<Self>, Failure> {
         let request = GetQueueRequest { page_size: 1, estimates: 1, ..filter };
-        let mut queue = match client.operator().get_queue(request).await {
-            Ok(queue) => queue.into_inner(),
-            Err(status) if is_unknown_call(&status) => return Ok(None),
-            Err(status) => {
-                return Err(client.failure("cannot get the queue", &status, Subject::Nothing));
-            }
-        };
+        let queue = client.operator().get_queue(request).await;
+        let mut queue = queue
+            .map_err(|status| client.failure("cannot get the queue", &status, Subject::Nothing))?
+            .into_inner();
         let job = queue
             .jobs
             .pop()

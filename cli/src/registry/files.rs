@@ -70,8 +70,6 @@ enum FileState {
     Whole,
     Absent,
     Damaged,
-    /// The allocator is of a release that gives no files to a backup.
-    Unsupported,
 }
 
 #[derive(Clone)]
@@ -127,7 +125,6 @@ async fn repair(
         }
         Err(StoreError::Call(status)) => match status.code() {
             Code::NotFound | Code::DataLoss => Ok(FileState::Absent),
-            Code::Unimplemented => Ok(FileState::Unsupported),
             _ => Err(StoreError::Call(status)),
         },
         Err(error) => Err(error),
@@ -161,7 +158,6 @@ async fn repair_all(
             FileState::Whole => _ = report.whole.insert(id),
             FileState::Absent if !is_needed => {}
             FileState::Absent | FileState::Damaged => report.lost += 1,
-            FileState::Unsupported => report.note = "the allocator's release cannot send them",
         }
     }
     report.count = report.whole.len();

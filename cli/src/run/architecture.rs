@@ -31,7 +31,6 @@ pub(super) fn constraint(
     file.read_exact(&mut header).ok()?;
     let [0x7f, b'E', b'L', b'F', .., low, high] = header else { return None };
     let predicate = match u16::from_le_bytes([low, high]) {
-        // Agents of earlier releases lack the attribute, and were built only for x86-64.
         EM_X86_64 | EM_386 => Predicate::NotEquals(ARM64.to_owned()),
         EM_AARCH64 => Predicate::Equals(ARM64.to_owned()),
         _ => return None,

@@ -69,7 +69,7 @@ async fn last_runs(plan: &Plan, client: &Client) -> Vec<Run> {
     runs
 }
 
-/// Releases quote a command in different ways.
+/// A job's record has the beginning of its command, with quotes.
 fn has_command(job: &JobRecord, argv: &[String]) -> bool {
     let plain =
         |text: &str| text.replace(|it: char| it.is_whitespace() || "'\"\\".contains(it), "");

@@ -14,7 +14,7 @@ pub(crate) fn choice() -> Option<bool> {
     Some(FalseyValueParser::new().parse(&Command::default(), None, value).unwrap_or(true))
 }
 
-/// An older allocator has no such default. Any other error shows in the next call.
+/// An error shows in the next call.
 pub(crate) async fn applies(client: &Client) -> bool {
     if choice() == Some(false) {
         return false;

@@ -7,7 +7,6 @@ use std::path::Path;
 use headroom_jobs::indices::MAX_TASKS;
 
 use crate::failure::Failure;
-use crate::text_file::decode;
 
 /// As the allocator has them.
 const MAX_BYTES: usize = 8 << 20;
@@ -35,12 +34,20 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
     if bytes.len() > MAX_BYTES {
         return Err(format!("it has more than {} MiB; split it", MAX_BYTES >> 20));
     }
-    to_text(bytes)
+    to_text(&bytes)
 }
 
 /// Without a byte order mark, and with `\n` at the end of each line.
-fn to_text(bytes: Vec<u8>) -> Result<String, String> {
-    Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+fn to_text(bytes: &[u8]) -> Result<String, String> {
+    // A byte order mark chooses UTF-16, which Windows PowerShell writes.
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    if is_malformed {
+        let line =
+            text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count() + 1;
+        return Err(format!("line {line} is not {}; save the file as UTF-8", encoding.name()));
+    }
+    Ok(text)
 }
 
 fn split(text: &str) -> Result<Vec<String>, String> {
@@ -121,7 +128,7 @@ mod tests {
     #[test]
     fn a_file_gives_the_same_lines_however_it_was_saved() {
         let text = "\u{feff}echo ä\r\n\r\n  \r\n b c \r\n";
-        let utf16 = |to: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to).collect();
+        let utf16 = |to: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to).collect::<Vec<u8>>();
         for bytes in [
             text.into(),
             "echo ä\n b c ".into(),
@@ -130,13 +137,11 @@ mod tests {
             utf16(u16::to_be_bytes),
         ] {
             assert_eq!(
-                to_text(bytes).and_then(|text| split(&text)).expect("lines"),
+                to_text(&bytes).and_then(|text| split(&text)).expect("lines"),
                 ["echo ä", " b c "]
             );
         }
-        assert!(
-            decode(b"a\n\xe4\n".into()).is_err_and(|why| why.starts_with("line 2 is not UTF-8"))
-        );
+        assert!(to_text(b"a\n\xe4\n").is_err_and(|why| why.starts_with("line 2 is not UTF-8")));
         assert!(split("\n \n").is_err() && split(&"a\n".repeat(MAX_TASKS + 1)).is_err());
     }
 

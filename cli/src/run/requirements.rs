@@ -3,9 +3,8 @@
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use headroom_proto::v1::{ListJobNodesRequest, Requirements};
+use headroom_proto::v1::Requirements;
 
-use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::inputs::upload::Upload;
 
@@ -39,17 +38,4 @@ pub(super) fn describe(
         }
     }
     Ok(Requirements { file: in_sandbox.to_string_lossy().into_owned(), ..Requirements::default() })
-}
-
-/// An older allocator would run the task without its packages.
-pub(super) async fn check_allocator(client: &Client) -> Result<(), Failure> {
-    let nodes = client.jobs().list_job_nodes(ListJobNodesRequest::default()).await;
-    let nodes =
-        nodes.map_err(|status| client.failure("cannot submit it", &status, Subject::Nothing))?;
-    if !nodes.get_ref().has_pools {
-        return Err(Failure::Usage(
-            "--requirements needs an allocator of 0.13 or later".to_owned(),
-        ));
-    }
-    Ok(())
 }

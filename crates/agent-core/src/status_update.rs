@@ -26,10 +26,8 @@ pub struct StatusUpdate {
     pub signal: Option<i32>,
     /// Milliseconds since 1970.
     pub timestamp_ms: u64,
-    /// `mesos.v1.TaskStatus`, encoded, as the task's executor sent it. Agents of release 0.1.0 called
-    /// it `mesos`.
+    /// `mesos.v1.TaskStatus`, encoded, as the task's executor sent it.
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "base64_text")]
-    #[serde(alias = "mesos")]
     pub executor_status: Vec<u8>,
     /// The last result of the health check.
     #[serde(default)]

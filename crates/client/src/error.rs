@@ -14,12 +14,6 @@ pub fn is_transport(status: &Status) -> bool {
         && status.source().is_some()
 }
 
-/// Whether the allocator may be too old for the call. It refuses one that it does not know to all but operators.
-#[must_use]
-pub fn is_unknown_call(status: &Status) -> bool {
-    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
-}
-
 /// Why no leading allocator answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {

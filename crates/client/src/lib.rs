@@ -16,6 +16,6 @@ pub mod text;
 
 pub use client::Client;
 pub use discovery::{Allocators, NoLeader, Stream};
-pub use error::{ClientError, Outage, is_transport, is_unknown_call};
+pub use error::{ClientError, Outage, is_transport};
 pub use fit::{take, with_resources};
 pub use session::{Events, Framework};

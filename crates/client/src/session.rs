@@ -148,7 +148,7 @@ impl Framework {
         if self.id().is_empty() {
             return true;
         }
-        let request = TeardownRequest { caller: self.caller(), exit_code: None };
+        let request = TeardownRequest { caller: self.caller() };
         let mut scheduler = self.client.scheduler();
         let answer = tokio::time::timeout(TEARDOWN_TIMEOUT, scheduler.teardown(request)).await;
         answer.is_ok_and(|answer| answer.is_ok())

@@ -30,7 +30,7 @@ pub fn of(
     if !is_spread {
         options.extra_hosts.extend(process::hosts(project, service));
     }
-    container.set_options(options);
+    container.options = Some(Box::new(options));
     Ok(container)
 }
 
@@ -91,6 +91,6 @@ mod tests {
     fn the_node_gets_plain_paths_and_no_flags() {
         let made = container("volumes: ['../src:/app'], user: a, cap_drop: [ALL]", "");
         assert_eq!(made.volumes[0].host_path, "/src");
-        assert!(made.has_options_marker() && made.parameters.len() == 1, "{made:?}");
+        assert!(made.options.is_some() && made.parameters.is_empty(), "{made:?}");
     }
 }

@@ -33,7 +33,7 @@ pub fn job(project: &Project, spread: Option<&Spread>) -> Result<Job, String> {
     };
     let on_one_node = spread.is_none();
     let stays = on_one_node && project.services.iter().any(is_bound);
-    Ok(Job { tasks, starts_at_once: true, on_one_node, stays, ..Job::default() })
+    Ok(Job { tasks, on_one_node, stays, ..Job::default() })
 }
 
 /// `earlier`: the tasks of the services before it.

@@ -324,7 +324,7 @@ impl Attempts {
     /// How often a task has had a sandbox.
     #[must_use]
     pub fn starts_of(&self, task_id: &str) -> u32 {
-        // Up to registry format 8, attempts did not count the earlier ones.
+        // A late report can give an attempt a sandbox that the later ones have not counted.
         self.of_task(task_id)
             .fold(0, |starts, it| it.earlier_starts.max(starts) + u32::from(it.has_sandbox()))
     }
@@ -415,7 +415,7 @@ impl Attempts {
     }
 
     /// Segments must come in their order.
-    pub fn restore(&mut self, segment: usize, attempts: Vec<Attempt>) {
+    pub(crate) fn restore(&mut self, segment: usize, attempts: Vec<Attempt>) {
         // Only spared ones have gaps between them.
         if self.first + self.recent.len() != segment * SEGMENT {
             self.spared.extend((self.first..).zip(self.recent.drain(..).map(Box::new)));

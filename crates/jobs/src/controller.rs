@@ -30,11 +30,6 @@ use headroom_allocator_core::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How often it polls while a client is subscribed as its framework.
-const CLIENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Such clients are back sooner when they lose their connection.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Returns when the next turn is due if nothing happens.
 pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
     let now = cx.now.time;
@@ -54,7 +49,9 @@ pub(crate) fn turn(job: &mut Job, cx: &mut Context<'_>) -> Option<Time> {
         return None;
     }
     if !framework.connected || framework.session != cx.session {
-        return take_over(job, cx, framework);
+        cx.actions.push(Action::Subscribe);
+        // The core's answer starts the next turn, unless it refuses.
+        return Some(now + POLL_INTERVAL);
     }
     let spec = Arc::clone(job.spec());
     if now >= job.controller.next_poll {
@@ -116,7 +113,7 @@ fn tear_down(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<T
     let is_killed = |handle| {
         cx.state().tasks.by_handle.get(handle).is_some_and(|it| it.state == TaskState::Killing)
     };
-    // A client that launches its tasks removes its framework itself.
+    // A framework that came back with its tasks, and not from the registry, goes by itself.
     let is_due = if job.is_finished() {
         framework.info.is_job
     } else {
@@ -126,19 +123,6 @@ fn tear_down(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<T
         cx.command(Command::Teardown(framework.id));
     }
     (!job.is_finished()).then(|| cx.now.time + POLL_INTERVAL)
-}
-
-fn take_over(job: &Job, cx: &mut Context<'_>, framework: &Framework) -> Option<Time> {
-    let now = cx.now.time;
-    let timeout = if job.spec().awaits_client { CLIENT_TIMEOUT } else { Duration::ZERO };
-    match framework.gone_since.filter(|_| !framework.connected) {
-        Some(since) if now >= since + timeout => {
-            cx.actions.push(Action::Subscribe);
-            // The core's answer starts the next turn, unless it refuses.
-            Some(now + POLL_INTERVAL)
-        }
-        _ => Some(now + CLIENT_POLL_INTERVAL),
-    }
 }
 
 fn poll(job: &mut Job, cx: &mut Context<'_>) {

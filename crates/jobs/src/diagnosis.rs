@@ -125,7 +125,7 @@ impl Times {
             (_, _, None, _) if self.run_ms / (self.others + 1) < 2_000 => {
                 "it ran too briefly for its node to observe more"
             }
-            (_, None, None, None) => "its node's agent was away at its exit, or is older than 0.12",
+            (_, None, None, None) => "its node's agent was away at its exit",
             (None, ..) | (_, None, ..) => {
                 "its node has neither eBPF nor pressure stall information"
             }

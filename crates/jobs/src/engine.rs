@@ -18,7 +18,6 @@ pub use changes::{Moment, Retry, Submission, Subscribe};
 pub use controls::{Pause, Update};
 pub use lost_results::{RESULT_RETURN_TIME, TasksToRepeat};
 pub use resolve::{ResolveError, Selected, Viewer};
-pub use storage::{Earlier, is_earlier_format};
 pub use stored_files::{MissingFiles, NamedFiles};
 pub use uploads::{Packed, Upload, UploadKind, UploadMetrics, UploadOrder, UploadPath, Uploaded};
 pub use why::Explanation;
@@ -370,7 +369,7 @@ impl Engine {
         let Some(job) = self.jobs.get_mut(&number) else { return };
         let is_torn_down = job.framework.is_none()
             && (job.launches.is_empty() || job.header().reported_exit_code.is_some());
-        // Such a job has one launch, so its client need not come back to finish it.
+        // Such a job has one launch, and no specification by which it could start another.
         let has_run = !job.has_spec()
             && job.summary().kind == Kind::Task
             && job.attempts.last_of(&job.summary().name).is_some();

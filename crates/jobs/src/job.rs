@@ -5,7 +5,6 @@ mod backlog;
 mod dependency;
 mod files;
 mod launch;
-mod migrate_verdicts;
 mod outputs;
 pub mod pool;
 mod record;
@@ -51,7 +50,7 @@ use std::{
 #[derive(Debug, Default)]
 pub struct Job {
     header: Header,
-    /// It has no tasks if a client launches them, or if it was deleted after the job had finished.
+    /// It has no tasks if the registry has lost it, or if it was deleted after the job had finished.
     spec: Arc<JobSpec>,
     /// Empty, or a line for each task. The cells of a row are separated by NUL.
     rows: Arc<[String]>,
@@ -246,7 +245,7 @@ impl Job {
 
     /// The URIs of the files that it may still need.
     pub fn inputs(&self) -> impl Iterator<Item = &String> {
-        self.spec.inputs().chain(self.header.summary.inputs.iter().filter(|_| !self.is_finished()))
+        self.spec.inputs()
     }
 
     /// Whether its owner lacks a right that its tasks need.

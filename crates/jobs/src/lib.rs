@@ -26,6 +26,8 @@ pub mod kinds;
 mod lent_ports;
 mod lent_sizes;
 pub mod limits;
+pub mod migrate;
+pub mod records;
 pub mod results;
 mod rollout;
 pub mod rows;

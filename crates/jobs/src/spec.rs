@@ -49,13 +49,8 @@ pub struct JobSpec {
     pub stays: bool,
     /// The job is cancelled when no client has been attached for this long.
     pub lease_ms: Option<u64>,
-    /// A client that has subscribed as its framework may launch its tasks first.
-    pub awaits_client: bool,
     /// The user of the allocator's machine whose rights its tasks need, unless that is an operator.
     pub submitter: String,
-    /// The jobs whose results its tasks get, as registry format 8 has them. They become dependencies.
-    #[serde(rename = "inputs_from", skip_serializing)]
-    pub format_8_inputs_from: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -68,22 +68,12 @@ pub enum StoredOutput {
     In(Box<str>),
 }
 
-/// Registry format 8 kept results in their attempts.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) enum Format8Results {
-    Due(Box<str>),
-    Refused(Box<str>),
-    In(Box<[Archive]>),
-}
-
 /// What the store has of an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stored {
     #[serde(skip_serializing_if = "is_default")]
     pub output: StoredOutput,
-    #[serde(rename = "results", skip_serializing)]
-    pub(crate) format_8_results: Option<Box<Format8Results>>,
     /// When the output expires. 0: it is not stored.
     #[serde(skip_serializing_if = "is_default")]
     pub until_ms: u64,

@@ -149,14 +149,8 @@ pub fn run(mut request: Request) -> Result<ExitStatus, SubcontainerError> {
 /// # Errors
 /// It cannot be pulled.
 pub fn pin(reference: &str, login: String) -> Result<String, SubcontainerError> {
-    let request = Request {
-        reference: reference.to_owned(),
-        login,
-        only_pins: true,
-        // For the supervisor of an earlier release, which starts a command in any case.
-        argv: vec!["true".to_owned()],
-        ..Request::default()
-    };
+    let request =
+        Request { reference: reference.to_owned(), login, only_pins: true, ..Request::default() };
     match call(&socket()?, &request, &SigSet::empty())? {
         Reply::Pinned(sha256) => Ok(format!("{reference}@sha256:{sha256}")),
         Reply::Failed(reason) => Err(SubcontainerError::Failed(reason)),

@@ -11,10 +11,8 @@ use thiserror::Error;
 /// The files, in a directory of the member's choice.
 const FILE: &str = "membership.json";
 const KEY: &str = "member.key";
-/// What a later release writes otherwise has a higher number.
+/// Format 1 has the same fields. A higher one is refused.
 const FORMAT: u32 = 2;
-/// The format of members that joined without settings, which all releases read.
-const PLAIN_FORMAT: u32 = 1;
 
 /// Whose member somebody is. The file holds no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,14 +68,7 @@ impl Membership {
     /// A membership of the cluster with this key.
     #[must_use]
     pub const fn new(allocators: String, cluster: Fingerprint, name: String) -> Self {
-        Self { format: PLAIN_FORMAT, allocators, cluster, name }
-    }
-
-    /// For a node that has joined with settings. An earlier release would ignore them, and could promise a
-    /// machine that only lends, so it gets a format that it refuses.
-    #[must_use]
-    pub fn with_settings(self, has_settings: bool) -> Self {
-        Self { format: if has_settings { FORMAT } else { PLAIN_FORMAT }, ..self }
+        Self { format: FORMAT, allocators, cluster, name }
     }
 
     /// Reads the membership of a directory. `None`: there is none.

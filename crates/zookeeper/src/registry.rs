@@ -41,7 +41,7 @@ const RETRY: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct Registry<S> {
     session: S,
-    format: (u64, u64),
+    format: u64,
     part_bytes: usize,
     pace: Pace,
     /// None: the registry is new.
@@ -53,8 +53,6 @@ pub struct Registry<S> {
 /// What an allocator needs to lead.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Demand {
-    /// The newest format of the records, and the one that it must know. No write lowers them.
-    pub format: (u64, u64),
     /// The fingerprint of the key that it must prove. None: any may lead.
     pub key: Option<String>,
 }
@@ -66,8 +64,8 @@ pub struct Content {
     pub cluster: Option<String>,
     /// The newest epoch, and since which one the registry is complete. None: the registry is new.
     pub epoch: Option<(u32, u32)>,
-    /// The newest format of its records, and the one that an allocator must know to lead.
-    pub format: (u64, u64),
+    /// The format of its records.
+    pub format: u64,
     /// Keys and values of all records.
     pub records: Vec<(String, Vec<u8>)>,
 }
@@ -92,7 +90,7 @@ pub enum StoreError<E> {
     /// No allocator wrote this.
     #[error("{0}")]
     Damaged(String),
-    /// A newer allocator wrote records that this one must know.
+    /// A later release has written the registry.
     #[error("format {0} is unknown")]
     Newer(u64),
     /// Something else uses the path.
@@ -106,9 +104,9 @@ pub enum StoreError<E> {
 }
 
 impl<S: Session> Registry<S> {
-    /// `format`: the newest that this allocator knows, and the one that others must know to lead after
-    /// it. A write has at most `part_bytes` ([`MAX_PART_BYTES`]), or one record.
-    pub fn new(session: S, format: (u64, u64), part_bytes: usize) -> Self {
+    /// `format` is the one that this allocator writes. A write has at most `part_bytes` ([`MAX_PART_BYTES`]), or one
+    /// record.
+    pub fn new(session: S, format: u64, part_bytes: usize) -> Self {
         let (meta, nodes, pace) = Default::default();
         Self { session, format, part_bytes, pace, meta, nodes }
     }
@@ -154,8 +152,8 @@ impl<S: Session> Registry<S> {
             let key = key.ok_or_else(|| StoreError::Damaged(format!("{path} is no record")))?;
             records.push((key, value));
         }
-        let (format, epoch) = (meta.format(), Some((meta.epoch, meta.complete_since)));
-        Ok(Content { cluster: Some(meta.cluster), epoch, format, records })
+        let epoch = Some((meta.epoch, meta.complete_since));
+        Ok(Content { cluster: Some(meta.cluster), epoch, format: meta.format, records })
     }
 
     /// Begins an epoch: its number, and since which one the registry is complete.
@@ -180,14 +178,23 @@ impl<S: Session> Registry<S> {
         records: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
         demand: Option<Demand>,
     ) -> Result<(), StoreError<S::Error>> {
-        let changes = records.into_iter().map(|(key, value)| Change::of(key, value));
-        let changes = changes.collect::<Result<_, _>>()?;
-        let begun = self.begun()?.clone();
-        let next = match demand {
-            Some(demand) => begun.demanding(demand),
-            None => begun,
-        };
-        self.write(next, changes).await
+        let mut next = self.begun()?.clone();
+        if let Some(Demand { key }) = demand {
+            next.key = key;
+        }
+        self.write(next, changes_of(records)?).await
+    }
+
+    /// As [`Self::commit`], and gives the registry this allocator's format in the same step.
+    ///
+    /// # Errors
+    /// The commit failed, or its outcome is uncertain: [`Self::load`] says which.
+    pub async fn migrate(
+        &mut self,
+        records: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
+    ) -> Result<(), StoreError<S::Error>> {
+        let next = Meta { format: self.format, ..self.begun()?.clone() };
+        self.write(next, changes_of(records)?).await
     }
 
     /// Replaces all records, and begins an epoch. Until the last part of a large batch is stored, the
@@ -202,9 +209,8 @@ impl<S: Session> Registry<S> {
         demand: Demand,
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
     ) -> Result<(), StoreError<S::Error>> {
-        let new = records.into_iter().map(|(key, value)| Change::of(key, Some(value)));
-        let new = new.collect::<Result<Vec<_>, _>>()?;
-        let next = Meta::next(None, cluster, epoch, demand.format).demanding(demand);
+        let new = changes_of(records.into_iter().map(|(key, value)| (key, Some(value))))?;
+        let next = Meta { key: demand.key, ..Meta::next(None, cluster, epoch, self.format) };
         self.nodes = self.list().await?;
         if self.meta.is_none() {
             self.meta = Some(Meta { epoch: 0, ..next.clone() });
@@ -285,13 +291,19 @@ impl<S: Session> Registry<S> {
                 Err(failure) => Err(failure),
             };
             match read {
-                Ok(content) => return Meta::read(&content, self.format.0).map(Some),
+                Ok(content) => return Meta::read(&content, self.format).map(Some),
                 Err(Failure::Missing) => return Ok(None),
                 Err(Failure::Unanswered(_)) => self.session.pause(RETRY).await,
                 Err(failure) => return Err(failure.into()),
             }
         }
     }
+}
+
+fn changes_of<E>(
+    records: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
+) -> Result<Vec<Change>, StoreError<E>> {
+    records.into_iter().map(|(key, value)| Change::of(key, value)).collect()
 }
 
 fn json(value: &impl Serialize) -> String {

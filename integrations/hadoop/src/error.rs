@@ -33,7 +33,7 @@ pub enum YarnError {
     )]
     Unlabelled { node_id: String },
     #[error(
-        "the NodeManagers of {} run with another image or other archives, or were started by an earlier release",
+        "the NodeManagers of {} run with another image or other archives",
         directory.display()
     )]
     OtherSoftware { directory: PathBuf },

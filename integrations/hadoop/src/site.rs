@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use roxmltree::{Document, Node, ParsingOptions};
 
 /// How deep files may include each other. It also ends a circle.
@@ -123,7 +124,7 @@ impl Site {
             return Err(error(Problem::TooDeep));
         }
         let bytes = fs::read(path).map_err(|it| error(it.into()))?;
-        let text = decode(bytes).map_err(error)?;
+        let text = decode(&bytes).map_err(error)?;
         let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
         let document = Document::parse_with_options(&text, options).map_err(|it| match it {
             roxmltree::Error::UnknownEntityReference(name, _) if text.contains("<!ENTITY") => {
@@ -221,22 +222,22 @@ fn field(property: Node<'_, '_>, name: &str) -> Option<String> {
     if text.is_empty() { property.attribute(name).map(str::to_owned) } else { Some(text) }
 }
 
-/// UTF-8, UTF-16, or Latin-1 if the file says so.
-fn decode(bytes: Vec<u8>) -> Result<String, Problem> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] | [b'<', 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, b'<', ..] => u16::from_be_bytes,
-        _ => {
-            let latin1: String = bytes.iter().copied().map(char::from).collect();
-            let declaration = latin1.split_once("?>").unwrap_or_default().0.to_lowercase();
-            if ["iso-8859-1", "latin1", "windows-1252"].iter().any(|it| declaration.contains(it)) {
-                return Ok(latin1);
-            }
-            return String::from_utf8(bytes).map_err(|_| Problem::Encoding("UTF-8"));
-        }
+/// The first bytes name the encoding, as in appendix F of XML 1.0.
+fn decode(bytes: &[u8]) -> Result<String, Problem> {
+    let encoding = match bytes {
+        [b'<', 0, ..] => UTF_16LE,
+        [0, b'<', ..] => UTF_16BE,
+        _ => declared_encoding(bytes).map_or(UTF_8, Encoding::output_encoding),
     };
-    let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16(&units).map_err(|_| Problem::Encoding("UTF-16"))
+    let (text, encoding, is_malformed) = encoding.decode(bytes);
+    if is_malformed { Err(Problem::Encoding(encoding.name())) } else { Ok(text.into_owned()) }
+}
+
+fn declared_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    let start = bytes.utf8_chunks().next()?.valid();
+    let (declaration, _) = start.strip_prefix("<?xml")?.split_once("?>")?;
+    let label = declaration.split_once("encoding")?.1.split(['"', '\'']).nth(1)?;
+    Encoding::for_label(label.as_bytes())
 }
 
 #[cfg(test)]
@@ -273,6 +274,17 @@ mod tests {
             declared.chars().map(|it| it as u8).collect(),
         ] {
             assert_eq!(read(&[("a", &bytes)]).expect("valid").get("a").as_deref(), Some("é"));
+        }
+    }
+
+    #[test]
+    fn a_file_is_decoded_as_it_declares() {
+        for (encoding, euro) in [("windows-1252", 0x80), ("ISO-8859-15", 0xa4)] {
+            let start = format!(
+                "<?xml version='1.0' encoding='{encoding}'?><configuration><property name='a' value='"
+            );
+            let bytes = [start.as_bytes(), &[euro], b"'/></configuration>"].concat();
+            assert_eq!(read(&[("a", &bytes)]).expect("valid").get("a").as_deref(), Some("€"));
         }
     }
 

@@ -95,21 +95,8 @@ class Client:
                 checkpoint=checkpoint,
             )
 
-    def _cluster_has(self, field: str) -> bool:
-        try:
-            return bool(self._transport.json("GET", "/v1/nodes").get(field))
-        except ApiError as error:
-            # An older allocator lacks this call, or keeps it for viewers.
-            if error.status not in (403, 404):
-                raise
-            return False
-
     def _only_lends(self) -> bool:
-        return self._cluster_has("only_lends")
-
-    @cached_property
-    def _grows_lent_tasks(self) -> bool:
-        return self._cluster_has("grows_lent_tasks")
+        return bool(self._transport.json("GET", "/v1/nodes").get("only_lends"))
 
     def _submit(
         self,
@@ -125,8 +112,6 @@ class Client:
         checkpoint: str | None = None,
         pool: Pool | None = None,
     ) -> Job:
-        if inputs.requirements and not pool and not self._cluster_has("has_pools"):
-            raise HeadroomError("Options.requirements needs an allocator of 0.13 or later")
         if isinstance(command, str) and options.no_entrypoint is False:
             command = ["/bin/sh", "-c", command]
         uris = inputs.uris()
@@ -152,8 +137,7 @@ class Client:
             "wanted": {"resources": {"cpus": cpus, "memory_mib": memory_mib, "gpus": options.gpus}},
             "retries": options.retries,
         }
-        # An older allocator refuses the field.
-        if options.memory_mib is None and self._grows_lent_tasks:
+        if options.memory_mib is None:
             described["has_default_memory"] = True
         if array:
             described.update(first_index=0, last_index=array - 1, max_running=options.max_running or 0)

@@ -1,6 +1,5 @@
 """What Git ignores in a folder, and the usual files with secrets: the rules of `headroom run --dir`."""
 
-import json
 import os
 import re
 import subprocess
@@ -8,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from . import _glob
+from ._text_files import read_text
 
 # They come last, so a `!` in any of Git's files sends them.
 SIGN_IN = ("**/.config/headroom", "**/headroom/member.key", "**/headroom/python.json")
@@ -88,9 +88,8 @@ def _git(root: Path, *arguments: str) -> bytes:
 def _read(folder: Path, name: str, ignores_case: bool) -> list[Rule]:
     if not (folder / name).is_file():
         return []
-    data = (folder / name).read_bytes()
-    # Windows PowerShell writes UTF-16. Git cannot read that, but its author means the same.
-    lines = data.decode(json.detect_encoding(data), errors="replace").splitlines()
+    # Git cannot read UTF-16, but its author means the same.
+    lines = read_text(folder / name, errors="replace").splitlines()
     return [rule for line in reversed(lines) if (rule := _parse(folder, line, ignores_case))]
 
 

@@ -448,7 +448,7 @@ def _check_packages(requirements: Path) -> None:
     # Its imports would slow down every start.
     from ._requirements import unmet_requirements
 
-    problem = problem or "this node's agent is older than 0.13, and cannot install requirements"
+    problem = problem or "this node has not installed the requirements"
     unmet = unmet_requirements(requirements)
     if unmet:
         sys.exit(

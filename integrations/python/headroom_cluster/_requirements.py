@@ -1,12 +1,13 @@
 """Decides whether a worker may run with the packages of its node or image, when the project's cannot be installed."""
 
 import importlib.metadata
-import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
 
 from packaging.requirements import InvalidRequirement, Requirement
+
+from ._text_files import read_text
 
 INCLUDE = re.compile(r"(?:-r|--requirement)[=\s]*(\S+)")
 # They only say where packages come from.
@@ -28,9 +29,7 @@ def _lines(file: Path, seen: set[Path]) -> Iterator[str]:
     if file.resolve() in seen:
         return
     seen.add(file.resolve())
-    data = file.read_bytes()
-    # Windows PowerShell writes UTF-16.
-    text = re.sub(r"\\\r?\n", " ", data.decode(json.detect_encoding(data)))
+    text = re.sub(r"\\\r?\n", " ", read_text(file))
     for whole_line in text.splitlines():
         line = COMMENT_OR_HASH.sub("", whole_line).strip()
         if included := INCLUDE.fullmatch(line):

@@ -31,7 +31,7 @@ class Results:
 
     attempt: Json
     states: dict[str, str] | None = None
-    """By output. `None`: the allocator is older than 0.7, and reports only attempts."""
+    """By output. `None`: the attempt has no record of its results."""
     warning: str = ""
 
     @staticmethod
@@ -79,9 +79,7 @@ class ResultReader:
                 attempt = results.attempt
                 delay = f"{attempt['hostname']} has not uploaded the results of {attempt['task_id']}"
                 if attempt["store_problem"]:
-                    # An older allocator does not say whether the node will try again.
-                    error = HeadroomError if results.states is None else UploadDelayed
-                    raise error(f"{delay}: {attempt['store_problem']}")
+                    raise UploadDelayed(f"{delay}: {attempt['store_problem']}")
                 if not results.has_succeeded():
                     raise UploadDelayed(delay)
                 if not has_warned:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ._errors import HeadroomError
 from ._http import Json, Transport, bearer
+from ._text_files import read_text
 
 # An invitation has a kind, the fingerprint of the cluster's key, a secret and a checksum (crates/tls).
 INVITATION = re.compile(r"([\w.:,\[\]-]+)/((?:[\w-]\s*){70})", re.ASCII)
@@ -72,7 +73,7 @@ def connect(address: str | None, token: str | None, ca: str | os.PathLike[str] |
         return known
     address = address or THIS_MACHINE
     if ca:
-        return Transport(address, _trusting(_read_text(Path(ca))), bearer(token))
+        return Transport(address, _trusting(read_text(Path(ca))), bearer(token))
     tls = ssl.create_default_context() if token or address.startswith("https:") else None
     return Transport(address, tls, bearer(token))
 
@@ -101,15 +102,9 @@ def _stored_path() -> Path:
     return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "headroom", "python.json")
 
 
-def _read_text(path: Path) -> str:
-    # PowerShell redirects output as UTF-16.
-    data = path.read_bytes()
-    return data.decode(json.detect_encoding(data))
-
-
 def _read_json(path: Path) -> Json:
     try:
-        content: Json = json.loads(_read_text(path))
+        content: Json = json.loads(read_text(path))
         return {**content, "secret": content["secret"]}
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise HeadroomError(f"{path} has no secret ({error!r}); sign in again, or make a new token") from None

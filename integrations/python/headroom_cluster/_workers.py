@@ -115,8 +115,6 @@ class Workers:
         return unsent_paths(self.inputs.directory, self._left_out)
 
     def start(self) -> Job:
-        if not self._client._cluster_has("has_pools"):
-            raise HeadroomError("this executor needs an allocator of 0.13 or later; upgrade it, or install 0.12 here")
         if self.inputs.is_sent():
             try:
                 return self._submit()

@@ -100,8 +100,6 @@ pub(crate) async fn describe(
         )));
     }
     let mounts = mounts(options)?;
-    // Agents before 0.11.0 know only `directories`.
-    let in_place = mounts.iter().filter(|it| it.source == it.target && !it.read_only);
     let own = needs.home.iter().chain([&needs.directory]).chain(&needs.output_dirs).cloned();
     let (reference, login) = match is_path(image) {
         true => (store(cluster, image).await?, String::new()),
@@ -110,7 +108,7 @@ pub(crate) async fn describe(
     Ok(SandboxImage {
         reference,
         login,
-        directories: own.chain(in_place.map(|it| it.source.clone())).collect(),
+        directories: own.collect(),
         mounts,
         replaces_entrypoint: true,
         ..SandboxImage::default()

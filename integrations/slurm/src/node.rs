@@ -19,9 +19,8 @@ mod time_limit;
 
 /// The commands that a job's task runs, and that `scancel` and `srun` run beside it.
 pub(crate) const RUN: &str = "run-job";
-/// An earlier release refuses this one. With the other, it would run the script on every node.
+/// Stored jobs of 0.13 have these two names for [`RUN`].
 pub(crate) const RUN_ON_SEVERAL: &str = "run-job-on-several-nodes";
-/// The same for an array of such jobs, and for nodes of different sizes.
 pub(crate) const RUN_WITH_LAYOUT: &str = "run-job-with-layout";
 pub(crate) const SIGNAL: &str = "signal-job";
 pub(crate) const STDIN: &str = "feed-job";

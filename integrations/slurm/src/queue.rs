@@ -1,10 +1,8 @@
 //! Where pending jobs stand in the allocator's queue.
 
 use crate::{cluster::Cluster, error::Error, syntax::job_id::JobId};
-use headroom_client::is_unknown_call;
 use headroom_proto::v1::{GetQueueRequest, QueueState};
 use std::collections::BTreeMap;
-use tonic::Response;
 
 /// The most that the allocator works out.
 const ESTIMATES: u32 = 50;
@@ -37,12 +35,7 @@ pub(crate) async fn positions(
         ..GetQueueRequest::default()
     };
     let ask = async |request: GetQueueRequest| {
-        let call =
-            cluster.call(async |client| match client.operator().get_queue(request.clone()).await {
-                Err(status) if is_unknown_call(&status) => Ok(Response::new(Default::default())),
-                answer => answer,
-            });
-        call.await
+        cluster.call(async |client| client.operator().get_queue(request.clone()).await).await
     };
     let mut queue = ask(request.clone()).await?;
     if let ([user], true) = (users, with_estimates) {

@@ -228,8 +228,7 @@ impl JobSpec {
         }
     }
 
-    /// The value of [`VARIABLE`]: JSON, which is compressed and in Base64 only if it has to be, because older nodes do
-    /// not read that.
+    /// The value of [`VARIABLE`]: JSON, which is compressed and in Base64 only if it has to be.
     pub(crate) fn encode(&self) -> Result<String, Error> {
         let json = serde_json::to_string(self)
             .map_err(|error| Error::Failed(format!("cannot encode the job: {error}")))?;

@@ -198,13 +198,6 @@ pub(crate) async fn submit(
         spec.secret = Uuid::new_v4().simple().to_string();
         spec.is_gang_array = request.array.is_some();
     }
-    if spec.is_gang_array && !nodes.has_gang_layouts {
-        return Err(Error::Failed(
-            "the allocator's release runs each task of an --array on one node; upgrade it, or submit one job for each \
-             index"
-                .into(),
-        ));
-    }
     if request.shape.is_exclusive && placement.is_lent {
         request.warnings.push(format!(
             "--exclusive takes what the nodes lend now, and their owners go on working: {}",
@@ -217,7 +210,6 @@ pub(crate) async fn submit(
             "--mem=0 reserves {mib} MiB and sets no limit; name a size to reserve more"
         ));
     }
-    spec.summary.task_numbers.take_if(|_| !nodes.reserves_numbers);
     spec.summary.is_lent = placement.is_lent;
     if let (0, Some(limit_ms)) = (spec.summary.time_limit_min, nodes.max_time_ms) {
         // The allocator would have the job killed at its limit. The runner gives it SIGTERM and the state TIMEOUT.
@@ -397,12 +389,7 @@ fn framework(
     let summary = &spec.summary;
     let last_rank = Some(summary.other_nodes).filter(|count| *count > 0);
     let is_uneven = !summary.uneven_sizes.is_empty();
-    let runner = match last_rank {
-        None => node::RUN,
-        Some(_) if is_uneven || spec.is_gang_array => node::RUN_WITH_LAYOUT,
-        Some(_) => node::RUN_ON_SEVERAL,
-    };
-    let argv = node::command(runner, [spec.command.clone()]);
+    let argv = node::command(node::RUN, [spec.command.clone()]);
     let mut task = TaskInfo {
         command: Some(Command {
             argv,

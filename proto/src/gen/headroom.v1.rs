@@ -560,8 +560,6 @@ pub struct DockerContainer {
     /// A missing image is an error.
     #[prost(bool, tag = "17")]
     pub never_pull: bool,
-    /// Needs the parameter `upgrade-this-agent-for-typed-options` beside it. An older agent does not know that parameter
-    /// and refuses the task, instead of running it without these settings.
     #[prost(message, optional, boxed, tag = "30")]
     pub options: ::core::option::Option<::prost::alloc::boxed::Box<DockerOptions>>,
 }
@@ -821,9 +819,6 @@ pub struct FindProject {
     /// Anonymous volumes of Docker Compose's containers become those of the instances. Nothing is moved or deleted.
     #[prost(bool, tag = "3")]
     pub adopt: bool,
-    /// The same for the containers that an earlier release started for this job, and would delete with their volumes.
-    #[prost(string, tag = "4")]
-    pub adopt_of_framework_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PrepareImage {
@@ -999,7 +994,7 @@ pub mod node_docker_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected), UNIMPLEMENTED (it is too old).
+        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected).
         pub async fn ask(
             &mut self,
             request: impl tonic::IntoRequest<super::AskDockerRequest>,
@@ -1036,7 +1031,7 @@ pub mod node_docker_server {
     /// Generated trait containing gRPC methods that should be implemented for use with NodeDockerServer.
     #[async_trait]
     pub trait NodeDocker: std::marker::Send + std::marker::Sync + 'static {
-        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected), UNIMPLEMENTED (it is too old).
+        /// Needs the right to run containers. Errors: UNAVAILABLE (the agent is not connected).
         async fn ask(
             &self,
             request: tonic::Request<super::AskDockerRequest>,
@@ -1464,8 +1459,7 @@ pub struct Uri {
     /// Leaves out the line about this file in the task's stderr.
     #[prost(bool, tag = "7")]
     pub quiet: bool,
-    /// A certificate in PEM. The file comes encrypted, from who proves it, also for an http:// URL. Agents
-    /// before 0.3.0 ignore it.
+    /// A certificate in PEM. The file comes encrypted, from who proves it, also for an http:// URL.
     #[prost(string, tag = "8")]
     pub certificate: ::prost::alloc::string::String,
     /// For an input file or a .tar of such: the copies that the task has not changed are removed when it exits.
@@ -3869,19 +3863,17 @@ pub struct Hello {
     /// The node promises nothing as guaranteed. It lends what its other programs leave idle.
     #[prost(bool, tag = "16")]
     pub lends_only: bool,
-    /// The agent answers AskDocker.
+    /// This and the next two are always set. An allocator of 0.13 demands them.
     #[prost(bool, tag = "17")]
     pub answers_docker: bool,
-    /// The agent answers ProbeDirectory.
     #[prost(bool, tag = "18")]
     pub probes_directories: bool,
-    /// The agent answers UploadFiles.
     #[prost(bool, tag = "19")]
     pub uploads_files: bool,
     /// The agent runs tasks in a SandboxImage, and answers ResolveImage.
     #[prost(bool, tag = "20")]
     pub runs_images: bool,
-    /// The architecture of the images that it runs, such as `amd64`. Empty: it does not answer CopyImage.
+    /// The architecture of the images that it runs, such as `amd64`.
     #[prost(string, tag = "21")]
     pub image_architecture: ::prost::alloc::string::String,
 }
@@ -5641,8 +5633,7 @@ pub struct FrameworkInfo {
     /// them, and removes the framework after the end of its last task.
     #[prost(bool, tag = "16")]
     pub detached: bool,
-    /// Tasks that start again when they have ended. While nobody is subscribed as this framework, the allocator
-    /// starts them. Only in Subscribe.
+    /// The tasks that the allocator launches. Only for Jobs.SubmitJob and Jobs.RetryJob.
     #[prost(message, optional, tag = "17")]
     pub job: ::core::option::Option<Job>,
     /// The caller's user on its own machine. It owns the job if the cluster is open and cannot tell who calls.
@@ -5658,9 +5649,6 @@ pub struct FrameworkInfo {
     /// the same one, and gets the same job.
     #[prost(uint64, tag = "21")]
     pub request_id: u64,
-    /// For a job whose client launches its tasks: URIs from Inputs.PutInput that stay until it has finished. At most 128.
-    #[prost(string, repeated, tag = "22")]
-    pub inputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Those of `outputs` that a task need not write.
     #[prost(string, repeated, tag = "23")]
     pub optional_outputs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -5668,12 +5656,9 @@ pub struct FrameworkInfo {
 /// What somebody wants to run until they say otherwise.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Job {
-    /// All tasks of the framework, at most 100. None: those that its job had before.
+    /// All tasks of the framework, at most 100.
     #[prost(message, repeated, tag = "1")]
     pub tasks: ::prost::alloc::vec::Vec<JobTask>,
-    /// The client starts none of them itself.
-    #[prost(bool, tag = "2")]
-    pub starts_at_once: bool,
     /// All run on one node. When it is lost, they start on another one.
     #[prost(bool, tag = "3")]
     pub on_one_node: bool,
@@ -6423,9 +6408,6 @@ pub struct ReconcileRequest {
 pub struct TeardownRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
-    /// The result of its job, if its tasks have not decided that.
-    #[prost(uint32, optional, tag = "2")]
-    pub exit_code: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallResponse {}
@@ -11479,7 +11461,7 @@ pub struct InviteResponse {
     /// When the invitation ends, in seconds since 1970.
     #[prost(uint64, tag = "3")]
     pub until_unix_s: u64,
-    /// As `Member.id`. Empty: the allocator is of an earlier release, and has ignored `count` and `valid_for_s`.
+    /// As `Member.id`.
     #[prost(string, tag = "4")]
     pub id: ::prost::alloc::string::String,
 }
@@ -13172,7 +13154,7 @@ pub struct ListJobNodesResponse {
     /// Whether Slurm jobs that name no partition run on lent resources.
     #[prost(bool, tag = "4")]
     pub is_lent_default: bool,
-    /// Whether this allocator knows Job.reserved_numbers.
+    /// Always set, as are the fields 8 to 10. A client of 0.13 demands them.
     #[prost(bool, tag = "5")]
     pub reserves_numbers: bool,
     /// All nodes only lend, including those that are away, so jobs get lent resources by default.
@@ -13181,13 +13163,10 @@ pub struct ListJobNodesResponse {
     /// The longest run time that the limits allow the caller in `role`. Unset: any.
     #[prost(uint64, optional, tag = "7")]
     pub max_time_ms: ::core::option::Option<u64>,
-    /// Whether this allocator knows JobGang.ranks_per_index and JobGang.rank_resources.
     #[prost(bool, tag = "8")]
     pub has_gang_layouts: bool,
-    /// Whether it knows JobTask.has_default_memory.
     #[prost(bool, tag = "9")]
     pub grows_lent_tasks: bool,
-    /// Whether it knows JobTask.is_pool and Command.requirements.
     #[prost(bool, tag = "10")]
     pub has_pools: bool,
     #[prost(message, optional, tag = "11")]

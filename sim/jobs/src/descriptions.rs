@@ -14,7 +14,7 @@ pub(crate) fn framework(id: Option<FrameworkId>, tasks: Vec<JobTask>) -> Framewo
         failover_timeout_ms: 7 * 24 * 3_600_000,
         says_wants: true,
         detached: true,
-        job: Some(Job { tasks, starts_at_once: true, ..Job::default() }),
+        job: Some(Job { tasks, ..Job::default() }),
         ..FrameworkInfo::default()
     }
 }

@@ -99,14 +99,8 @@ impl Leader {
             Settings { agent_timeout: AGENT_TIMEOUT, fair_preemption, ..Settings::default() };
         let mut machine = Machine::new(settings, epoch);
         machine.restore(Time::ZERO + now, records.clone()).map_err(Violation::refused)?;
-        let jobs = Jobs::restore(
-            setup.at(now),
-            machine.state(),
-            &records,
-            epoch.into(),
-            "root",
-            setup.limits,
-        );
+        let jobs =
+            Jobs::restore(setup.at(now), machine.state(), &records, epoch.into(), setup.limits);
         Ok(Self {
             machine,
             jobs: jobs.map_err(Violation::refused)?,

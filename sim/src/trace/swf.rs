@@ -109,18 +109,10 @@ pub(crate) fn read(path: &Path) -> Result<Log, TraceError> {
     parse(&file, &decode(&bytes))
 }
 
-/// Only comments have other characters than ASCII, so an unknown encoding loses nothing.
+/// Only comments have other characters than ASCII, so an unknown encoding loses nothing. UTF-16 without a byte order
+/// mark is then ASCII with NUL bytes.
 fn decode(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes),
-    };
-    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+    encoding_rs::UTF_8.decode(bytes).0.replace('\0', "").replace("\r\n", "\n").replace('\r', "\n")
 }
 
 fn parse(file: &str, text: &str) -> Result<Log, TraceError> {

@@ -5,21 +5,16 @@
 use headroom_allocator_core::{
     epoch::Epoch,
     machine::{Machine, Settings},
-    record::{Version, read_all},
+    record::Record,
     time::Time,
 };
 use libfuzzer_sys::fuzz_target;
-use std::collections::BTreeMap;
 
-/// Each line is a key, a space and its value.
-fn values(text: &str) -> BTreeMap<String, Vec<u8>> {
-    let lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec())).collect()
-}
-
+// Each line is a key, a space and its value.
 fuzz_target!(|text: &str| {
-    if let Ok((records, newer)) = read_all(Version::OWN, &values(text)) {
-        let _ = newer.to_string();
+    let lines = text.lines().filter_map(|line| line.split_once(' '));
+    let records = lines.map(|(key, value)| Record::read(key, value.as_bytes()));
+    if let Ok(records) = records.collect::<Result<Vec<_>, _>>() {
         let mut machine = Machine::new(Settings::default(), Epoch::from(1));
         let _ = machine.restore(Time::ZERO, records);
     }

@@ -1,8 +1,7 @@
 //! Finds the product's programs. Builds them once if the test runner has not.
 
 use std::{
-    env, fs,
-    os::unix::fs::symlink,
+    env,
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -18,17 +17,11 @@ pub fn take_from(folder: &Path) {
     PROGRAMS.get_or_init(|| folder.to_owned());
 }
 
-/// The path of a binary. The daemons' names are links to `headroom`, as in the packages.
+/// The path of a binary.
 #[must_use]
 pub fn find(name: &str) -> PathBuf {
     let folder = PROGRAMS.get_or_init(|| env::var_os(FOLDER).map_or_else(build, PathBuf::from));
-    if !["headroom-agent", "headroom-allocator"].contains(&name) {
-        return folder.join(name);
-    }
-    let links = folder.join("links");
-    // Another test may have made it. Any other error shows when it is executed.
-    let _ = fs::create_dir_all(&links).and_then(|()| symlink("../headroom", links.join(name)));
-    links.join(name)
+    folder.join(name)
 }
 
 /// Builds the programs with the target directory and the profile of this test.

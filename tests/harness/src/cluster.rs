@@ -108,7 +108,7 @@ impl Cluster {
     /// The allocator does not listen.
     pub fn start_allocator(&mut self, settings: &Settings) {
         let config = self.workspace.write("allocator.toml", &settings.allocator);
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.arg("--config").arg(config).args(["--listen", &self.address]);
         command.arg("--state-dir").arg(self.state.join("allocator"));
         // Ctrl-C is for a demo, which ends its tasks before their cluster.
@@ -131,7 +131,7 @@ impl Cluster {
     #[must_use]
     pub fn agent_command(&self, settings: &Settings, name: &str, cgroup_parent: &str) -> Command {
         let config = self.workspace.write(&format!("{name}.toml"), &settings.agent);
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.arg("--config").arg(config).arg("--state-dir").arg(self.state.join(name));
         command.args(["--allocator", &format!("http://{}", self.address)]);
         command.args(["--cgroup-parent", cgroup_parent]).envs(settings.variables.clone());

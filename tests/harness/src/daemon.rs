@@ -21,8 +21,10 @@ use crate::{binaries, wait::wait_for};
 /// The command for one of the product's programs, without the variables of this shell that would
 /// configure it.
 #[must_use]
-pub fn program(name: &str) -> Command {
-    let mut command = Command::new(binaries::find(name));
+pub fn program(words: &str) -> Command {
+    let mut words = words.split(' ');
+    let mut command = Command::new(binaries::find(words.next().unwrap_or_default()));
+    command.args(words);
     let vars = std::env::vars_os().map(|(name, _)| name);
     for name in vars.filter(|name| name.to_string_lossy().starts_with("HEADROOM_")) {
         command.env_remove(name);

@@ -108,7 +108,7 @@ impl Hosts {
             self.dir(host).join("allocator")
         );
         let settings = self.workspace.write(&format!("allocator-{host}.toml"), &settings);
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.arg("--config").arg(settings).args(flags);
         self.start_on(host, &command, input)
     }
@@ -153,7 +153,7 @@ impl Hosts {
     /// Starts the agent of a host.
     #[must_use]
     pub fn start_agent(&self, host: usize, flags: &[&str]) -> Started {
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.arg("--state-dir").arg(self.dir(host).join("agent"));
         command.args(["--cgroup-parent", self.workspace.cgroups.parent()]).args(flags);
         self.start_on(host, &command, "")

@@ -12,7 +12,7 @@ fn an_agent_goes_on_in_a_new_file_after_a_rotation() {
     }
     let workspace = Workspace::new();
     let [file, old] = ["agent.log", "agent.log.1"].map(|name| workspace.path().join(name));
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.args(["--allocator", &format!("127.0.0.1:{}", free_port()), "--listen", ""]);
     command.args(["--cgroup-parent", workspace.cgroups.parent(), "--ebpf", "off"]);
     command.arg("--state-dir").arg(workspace.state()).arg("--log-file").arg(&file);
@@ -31,7 +31,7 @@ fn an_agent_goes_on_in_a_new_file_after_a_rotation() {
 #[test]
 fn a_misspelt_level_is_refused() {
     let workspace = Workspace::new();
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.args(["--log", "inf", "--state-dir"]).arg(workspace.state());
     let done = command.output().expect("it ends");
     let error = String::from_utf8_lossy(&done.stderr);

@@ -12,7 +12,7 @@ struct Node {
 
 impl Node {
     fn start(&mut self, cluster: &Cluster) {
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.args(["--allocator", cluster.address(), "--cpus", "1"]);
         command.arg("--state-dir").arg(self.workspace.state());
         command.args(["--cgroup-parent", self.workspace.cgroups.parent()]);

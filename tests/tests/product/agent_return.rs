@@ -85,7 +85,7 @@ fn a_copied_agent_is_told_apart_though_its_node_has_the_same_name() {
     let run = cluster.run_named("one", &["--", "sh", "-c", WAITS]);
 
     let place = Workspace::new();
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.arg("--state-dir").arg(&copy).args(["--listen", "127.0.0.1:0"]);
     command.args(["--allocator", &format!("http://{}", cluster.address())]);
     command.args(["--cgroup-parent", place.cgroups.parent()]);

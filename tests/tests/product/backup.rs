@@ -94,7 +94,7 @@ fn several_allocators_go_on_from_a_backup_when_the_ensemble_has_lost_everything(
 
 /// Saves a backup with `MANY` roles of each weight.
 fn save_backups(workspace: &Workspace, backups: [(&str, u32); 2]) {
-    let mut allocator = program("headroom-allocator");
+    let mut allocator = program("headroom allocator");
     allocator.args(["--listen", "127.0.0.1:0", "--state-dir"]).arg(workspace.path().join("first"));
     let allocator = Started::new(allocator, workspace.path());
     let address = wait_for("it listens", || {

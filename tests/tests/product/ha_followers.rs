@@ -25,7 +25,7 @@ fn agents_without_a_leader_write_nothing_to_the_ensemble() {
     let workspace = Workspace::new();
     let ensemble = can_run().then(|| ZooKeeper::start(1, workspace.path())).flatten();
     let Some(ensemble) = ensemble else { return };
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.args(["--allocator", &ensemble.url("headroom")]);
     command.args(["--cgroup-parent", workspace.cgroups.parent(), "--ebpf", "off"]);
     // Only there, each attempt has a line.
@@ -50,7 +50,7 @@ fn an_allocator_that_takes_over_turns_no_agent_away() {
     }
     setrlimit(Resource::RLIMIT_NOFILE, descriptors, descriptors).expect("up to the hard limit");
     let (workspace, address) = (Workspace::new(), format!("127.0.0.1:{}", free_port()));
-    let mut command = program("headroom-allocator");
+    let mut command = program("headroom allocator");
     command.args(["--listen", &address, "--state-dir"]).arg(workspace.state());
     let allocator = Daemon::start(command, &workspace.path().join("allocator.log"));
     wait_until("it serves", || try_get(&address, "/healthz").is_ok());

@@ -86,7 +86,7 @@ fn credentials_keep_others_out_and_stay_secret() {
 
     let config = format!("registry = {:?}\n", with("me:sesame").replace("/headroom", "//"));
     let config = ensemble.workspace.write("wrong.toml", &config);
-    let mut command = program("headroom-allocator");
+    let mut command = program("headroom allocator");
     command.arg("--config").arg(config);
     let done = Started::new(command, ensemble.workspace.path()).done();
     assert!(done.code == 1 && !done.err.contains("sesame"), "{done:?}");
@@ -97,7 +97,7 @@ fn a_registry_moves_to_an_ensemble_and_back() {
     let Some(ensemble) = SmallEnsemble::start(1) else { return };
     let url = ensemble.zookeeper.url("headroom");
     let single = ensemble.workspace.path().join("single");
-    let mut command = program("headroom-allocator");
+    let mut command = program("headroom allocator");
     command.args(["--listen", "127.0.0.1:0"]).arg("--state-dir").arg(&single);
     let single = single.to_string_lossy().into_owned();
     let running = Started::new(command, ensemble.workspace.path());

@@ -6,7 +6,6 @@ mod arrays;
 mod batches;
 mod control;
 mod differential;
-mod earlier_clients;
 mod inputs;
 mod lost_nodes;
 mod results;

@@ -63,7 +63,7 @@ async fn an_agent_ignores_what_it_does_not_know() {
     let serving = tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
     let workspace = Workspace::new();
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.arg("--state-dir").arg(workspace.state()).args(["--listen", ""]);
     command.args(["--allocator", &format!("http://{address}")]);
     command.args(["--cgroup-parent", workspace.cgroups.parent()]);

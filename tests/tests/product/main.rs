@@ -67,7 +67,6 @@ mod spark_faults;
 mod spark_speed;
 mod spark_submit;
 mod standbys;
-mod surface;
 mod task_exit;
 mod three_users;
 mod tidy;

@@ -152,15 +152,12 @@ fn closing_a_cluster_names_the_standbys_that_could_not_lead() {
     let names = warned.out.contains(&format!("allocator {address}: it lacks the cluster's key"));
     assert!(warned.code == 0 && names && warned.out.contains("--join"), "{warned:?}");
     let url = |path| hosts.zookeeper.as_ref().expect("an ensemble").url(path);
-    assert_eq!(
-        (&meta(&url("headroom"))["needs"], &meta(&url("headroom"))["key"]),
-        (&2.into(), &Json::Null)
-    );
+    assert_eq!(meta(&url("headroom"))["key"], Json::Null);
     let closed = hosts.headroom(0, &["secure", "--yes"]);
     assert_eq!(closed.code, 0, "{closed:?}");
-    // An older allocator, or one with another key, can't lead from now on.
+    // An allocator with another key can't lead from now on.
     let demanded = meta(&url("headroom"));
-    assert!(demanded["needs"] == 5 && demanded["key"].is_string(), "{demanded}");
+    assert!(demanded["key"].is_string(), "{demanded}");
     wait_until("it leaves the election", || hosts.health(1).contains("lacks its key"));
     hosts.wait_for(0, &["status"], |status| status["standbys"] == Json::Array(Vec::new()));
 

@@ -43,7 +43,7 @@ impl Bench {
     async fn start() -> Self {
         let mut listener = Listener::start(STEP).await;
         let workspace = Workspace::new();
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.args(["--allocator", &format!("http://{}", listener.address)]);
         command.args(["--cgroup-parent", workspace.cgroups.parent()]);
         command.arg("--config").arg(workspace.write("agent.toml", ""));

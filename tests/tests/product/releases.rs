@@ -7,7 +7,6 @@
 mod earlier_binary;
 mod record;
 mod said;
-mod scripts;
 mod stored;
 
 use headroom_tests::{Cluster, Daemon, Json, Settings, Workspace, can_run, program, wait_or};
@@ -81,16 +80,16 @@ fn a_cut_or_later_file_is_refused_by_name_and_stays() {
     let tasks = agent.join("meta/containers/e15ec25e-1088-4a11-9cdd-e60b386b3eb6/tasks");
     let identity = agent.join("meta/agent.json");
     for (name, file, content, reason) in [
-        ("headroom-agent", tasks.join("4398046511108/updates.json"), None, "is damaged"),
-        ("headroom-agent", tasks.join("4398046511108/task.json"), None, "is damaged"),
-        ("headroom-agent", identity.clone(), None, "is damaged"),
-        ("headroom-agent", identity, Some("{\"format\":99}"), "has format 99"),
-        ("headroom-allocator", state.join("allocator/registry.redb"), None, "is damaged"),
+        ("headroom agent", tasks.join("4398046511108/updates.json"), None, "is damaged"),
+        ("headroom agent", tasks.join("4398046511108/task.json"), None, "is damaged"),
+        ("headroom agent", identity.clone(), None, "is damaged"),
+        ("headroom agent", identity, Some("{\"format\":99}"), "has format 99"),
+        ("headroom allocator", state.join("allocator/registry.redb"), None, "is damaged"),
     ] {
         let whole = fs::read(&file).expect("a file");
         let changed = content.map_or(&whole[..whole.len() / 2], str::as_bytes);
         fs::write(&file, changed).expect("written");
-        let dir = if name == "headroom-agent" { &agent } else { &state.join("allocator") };
+        let dir = if name == "headroom agent" { &agent } else { &state.join("allocator") };
         let said = refused(name, dir, &workspace);
         let path = file.display().to_string();
         assert!(said.contains(&path) && said.contains(reason), "{said}");

@@ -194,7 +194,7 @@ fn a_second_agent_in_the_same_cgroups_refuses_to_start_and_ends_nothing() {
     let run = cluster.run_named("one", &["--", "sleep", "1000"]);
     let before = cluster.workspace.cgroups.pids_by_container();
     let refused = |cluster: &Cluster| {
-        let mut command = program("headroom-agent");
+        let mut command = program("headroom agent");
         command.arg("--state-dir").arg(cluster.workspace.path().join("other"));
         command.args(["--cgroup-parent", cluster.workspace.cgroups.parent(), "--listen", ""]);
         let mut second = Daemon::start(command, &cluster.workspace.path().join("second.log"));
@@ -278,7 +278,10 @@ fn process_1_leaves_no_defunct_processes() {
     command.args(["--pid", "--fork", "--kill-child", "sh", "-c"]);
     // The inner shell ends before `sleep`.
     command.arg("sh -c 'sleep 0.5 &'; exec \"$@\"").arg("sh");
-    command.arg(program("headroom-agent").get_program()).arg("--state-dir").arg(workspace.state());
+    command
+        .arg(program("headroom").get_program())
+        .args(["agent", "--state-dir"])
+        .arg(workspace.state());
     command.args(["--cgroup-parent", workspace.cgroups.parent(), "--listen", "", "--ebpf", "off"]);
     let outer = Daemon::start(command, &workspace.path().join("agent.log"));
     wait_until("the agent runs", || outer.log().contains("measurement mode"));

@@ -61,7 +61,7 @@ fn an_allocator_leads_on_a_secured_ensemble() {
         )
     };
     let start = |url: &str| {
-        let mut command = program("headroom-allocator");
+        let mut command = program("headroom allocator");
         command.args(["--listen", "127.0.0.1:0", "--registry", url]);
         command.arg("--state-dir").arg(workspace.state());
         Started::new(command, dir)

@@ -121,45 +121,31 @@ impl Nodes {
 }
 
 #[test]
-fn an_older_allocator_keeps_what_a_newer_one_has_stored() {
+fn the_next_leader_migrates_the_ensemble_s_registry() {
     let Some(mut cluster) = can_run().then(Allocators::start).flatten() else { return };
-    let set = |cluster: &Allocators, weight: &str| {
-        cluster.headroom(&["role", "set", "web", "--weight", weight]).code == 0
-    };
-    assert!(set(&cluster, "2"));
+    assert_eq!(cluster.headroom(&["role", "set", "web", "--weight", "2"]).code, 0);
     (0..3).for_each(|number| cluster.kill(number));
     let nodes = Nodes::of(&cluster);
-    nodes.set(META, "format", json!(99));
-    nodes.set(ROLE, "color", json!("red"));
+    let present = nodes.read(META)["format"].clone();
+    nodes.set(META, "format", json!(12));
+    nodes.set(META, "needs", json!(2));
     let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
-    let pool = format!("{META}/records/pool/a");
-    nodes.runtime.block_on(nodes.client.mkdir(&pool, &options)).expect("a node");
-    nodes.write(&pool, r#"{"size":7}"#);
+    let lost = format!("{META}/records/lost_agent/A1-7");
+    nodes.runtime.block_on(nodes.client.mkdir(&lost, &options)).expect("a node");
+    nodes.write(&lost, r#""n7 (lend-only)""#);
 
     cluster.start_allocator(0);
-    wait_until("an older allocator leads", || set(&cluster, "3"));
-    let log = cluster.log(0);
-    assert!(log.contains("1 \"pool\", unknown fields in 1 records"), "{log}");
-    assert_eq!(nodes.read(ROLE)["color"], "red");
-    assert_eq!(
-        (&nodes.read(ROLE)["weight_milli"], &nodes.read(pool.as_str())["size"]),
-        (&json!(3_000), &json!(7))
-    );
-    let backup = cluster.workspace.path().join("backup.jsonl");
-    let saved = cluster.headroom(&["registry", "save", &backup.display().to_string()]);
-    assert!(saved.code == 0 && saved.out.contains("1 pool"), "{saved:?}");
+    wait_until("it leads", || cluster.headroom(&["nodes"]).out.contains("n7"));
+    assert_eq!(nodes.read(&lost), json!({ "hostname": "n7", "lends_only": true }));
+    // With `needs`, an allocator of 0.13 would still lead.
+    let meta = nodes.read(META);
+    assert_eq!((&meta["format"], &meta["needs"]), (&present, &Json::Null));
+    assert_eq!(nodes.read(ROLE)["weight_milli"], 2_000);
 
-    let refusal = |cluster: &mut Allocators, reason: &str| {
-        cluster.start_allocator(0);
-        wait_until(reason, || cluster.log(0).contains(reason));
-    };
     cluster.kill(0);
-    nodes.set(META, "needs", json!(99));
-    refusal(&mut cluster, "use the newer allocator");
-    nodes.set(META, "needs", json!(2));
     nodes.write(ROLE, "{");
-    refusal(&mut cluster, "record \"role/web\" can't be read");
-    assert_eq!(nodes.read(META)["format"], 99, "an older allocator has lowered the format");
+    cluster.start_allocator(0);
+    wait_until("it refuses", || cluster.log(0).contains("record \"role/web\" can't be read"));
 }
 
 /// Passes connections on to ZooKeeper, which never learns that they continue a session.
@@ -212,7 +198,7 @@ fn a_replaced_session_ends_the_leadership() {
     let url = zookeeper.url("headroom");
     let member = url.trim_start_matches("zk://").trim_end_matches("/headroom");
     let (proxy, address) = Forgetful::start(member.to_owned());
-    let mut command = program("headroom-allocator");
+    let mut command = program("headroom allocator");
     command.args(["--listen", "127.0.0.1:0", "--registry", &format!("zk://{address}/headroom")]);
     command.arg("--state-dir").arg(workspace.state());
     let allocator = Started::new(command, workspace.path());

@@ -2,10 +2,7 @@
 
 use std::{
     fs,
-    os::unix::{
-        fs::{PermissionsExt as _, symlink},
-        process::CommandExt as _,
-    },
+    os::unix::{fs::PermissionsExt as _, process::CommandExt as _},
     path::Path,
     process::Command,
 };
@@ -14,8 +11,6 @@ use anyhow::{Context as _, Result};
 
 use crate::{spark_jar, toolchain::output, workspace};
 
-/// Names that earlier releases had for `headroom agent` and `headroom allocator`.
-const LINKS: [&str; 2] = ["headroom-agent", "headroom-allocator"];
 /// Files of `deploy/`, and where they belong.
 const DEPLOYED: [(&str, &str); 7] = [
     ("systemd/headroom-agent.service", "usr/lib/systemd/system/headroom-agent.service"),
@@ -38,9 +33,6 @@ const PRINTED: [(&[&str], &str); 4] = [
 pub(super) fn make(program: &Path, libmesos: &Path, native: &Path, root: &Path) -> Result<()> {
     let installed = root.join("usr/bin/headroom");
     copy(program, &installed, 0o755)?;
-    for link in LINKS {
-        symlink("headroom", installed.with_file_name(link))?;
-    }
     copy(libmesos, &root.join("usr/lib/headroom/libmesos.so"), 0o644)?;
     copy(&spark_jar::prebuilt(), &root.join("usr/share/headroom/headroom-spark.jar"), 0o644)?;
     let deploy = workspace::root().join("deploy");

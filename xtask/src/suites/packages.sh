@@ -70,8 +70,6 @@ start
 [[ $(inside headroom run -- echo hello) == hello ]]
 echo "that took $((SECONDS - begin)) s"
 has_java_parts /usr
-inside headroom-agent --version
-inside headroom-allocator --version
 
 say "an upgrade leaves tasks and changed settings alone"
 inside headroom run --detach --name survivor -- sleep 1000

@@ -7,7 +7,7 @@ use std::{path::PathBuf, process::Command};
 
 const MODULE: &str = "lent_servers";
 /// All Python that is linted and type-checked.
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 9] = [
     "integrations/python/headroom_cluster",
     "agent/src/runtime/supervisor/watch/build_environment.py",
     "benches/python",
@@ -17,7 +17,6 @@ const SOURCES: [&str; 10] = [
     "tests/python",
     "tests/security",
     "tests/slurm/clients",
-    "tests/upgrade",
 ];
 const IMAGE_SCRIPT: &str = include_str!("../../../tests/images/python_image.sh");
 

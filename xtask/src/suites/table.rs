@@ -46,7 +46,7 @@ pub(crate) const SUITES: &[Suite] = &[
     suite("packages", "installs, upgrades and purges the packages while tasks run",
         packages::run, &[Apt, Debootstrap]),
     suite("upgrade", "upgrades from the last release while its jobs run",
-        upgrade::run, &[Apt, Micromamba]),
+        upgrade::run, &[Apt]),
     suite("product", "runs only the tests that start `headroom`",
         product::run, &[]),
     suite("security", "tries what callers have no right to, and prints each refusal",

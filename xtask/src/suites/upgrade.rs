@@ -8,23 +8,20 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::store;
 use crate::{ignored_tests, install, workspace};
 
 /// Names that binary, if you have it.
 const PROGRAM: &str = "HEADROOM_EARLIER_PROGRAM";
 /// Names its package.
 const PACKAGE: &str = "HEADROOM_EARLIER_PACKAGE";
-/// Release 0.6.0, with registry format 8.
-const COMMIT: &str = "70db917d";
+/// Release 0.13.0.
+const COMMIT: &str = "cdc122ae";
 
 pub(super) fn run() -> Result<()> {
     let program = env::var_os(PROGRAM).map_or_else(unpack, |path| Ok(path.into()))?;
-    let variables = [(PROGRAM, std::path::absolute(program)?), store::seaweedfs()?];
+    let variables = [(PROGRAM, std::path::absolute(program)?)];
     ignored_tests::run("releases", "earlier_binary", 1, &variables)?;
-    ignored_tests::run("lent_servers", "earlier_agent_", 1, &variables)?;
-    ignored_tests::run("security", "earlier_agent_", 1, &variables)?;
-    ignored_tests::run("lent_servers", "store::upgrade::", 1, &variables)
+    ignored_tests::run("security", "earlier_agent_", 1, &variables)
 }
 
 fn unpack() -> Result<PathBuf> {

@@ -51,8 +51,7 @@ pub(crate) fn reserve(meta: &Path, listed: &[RangeInclusive<u16>]) -> Result<(),
         return Err(ReserveError::TooMany(wanted.count(), all.len()));
     }
     let boot_id = boot_id()?;
-    // 0.10.0 stored the ID with its newline.
-    let before = checkpoint::load::<Added>(&file)?.filter(|it| it.boot_id.trim() == boot_id);
+    let before = checkpoint::load::<Added>(&file)?.filter(|it| it.boot_id == boot_id);
     let before = ports_of(before.into_iter().flat_map(|it| it.ranges));
     let of_others = parse(&fs::read_to_string(RESERVED)?).minus(&before);
     let added = wanted.minus(&of_others);

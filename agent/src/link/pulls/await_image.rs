@@ -19,9 +19,8 @@ use std::time::Instant;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, transport::Channel};
 
-/// The answers of an allocator that does not know the call, or the task.
-const REFUSALS: [Code; 4] =
-    [Code::Unimplemented, Code::PermissionDenied, Code::NotFound, Code::InvalidArgument];
+/// The answers of an allocator that does not know the task.
+const REFUSALS: [Code; 3] = [Code::PermissionDenied, Code::NotFound, Code::InvalidArgument];
 
 /// An image that the store has.
 pub(super) struct Stored {

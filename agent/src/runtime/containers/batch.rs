@@ -16,7 +16,7 @@ use std::{
 
 const RESULTS_FILE: &str = "batch.results";
 const RESULT_BYTES: usize = 32;
-/// The waits for a CPU follow all results. A supervisor of an earlier release writes none.
+/// The waits for a CPU follow all results.
 const WAIT_BYTES: usize = 8;
 const UNKNOWN: u64 = u64::MAX;
 

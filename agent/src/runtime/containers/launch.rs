@@ -1,6 +1,6 @@
 //! Makes the directories and the cgroup of a container, and starts it.
 
-pub(super) mod sandbox;
+mod sandbox;
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -50,7 +50,7 @@ impl Containerizer {
         tree: Option<Tree>,
     ) -> Result<Containerizer, ContainerError> {
         make_dir("-", layout.state(), PASSABLE)?;
-        layout.migrate()?;
+        layout.make_meta()?;
         let private = [layout.containers(), layout.outputs()].map(|dir| (dir, PRIVATE));
         let passable = [layout.slaves(), layout.short_ways()].map(|dir| (dir, PASSABLE));
         for (dir, mode) in private.into_iter().chain(passable) {
@@ -208,13 +208,9 @@ impl Containerizer {
         supervisor: Option<SupervisorHandle>,
     ) -> Result<Container, ContainerError> {
         let id = dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut launch: SupervisorSpec = checkpoint::load(&dir.join(SPEC_FILE))
+        let launch: SupervisorSpec = checkpoint::load(&dir.join(SPEC_FILE))
             .map_err(|source| ContainerError::Checkpoint { id, source })?
             .ok_or_else(|| ContainerError::NoContainer { dir: dir.to_owned() })?;
-        // An older agent's sandbox has been moved, and a link is in its place.
-        if let Ok(moved) = fs::read_link(&launch.sandbox) {
-            launch.sandbox = moved;
-        }
         let [cgroup, other] = groups_in(self.tree_of(&launch), &launch.spec)
             .map_err(|source| ContainerError::Cgroup { id: launch.spec.id.clone(), source })?;
         if let Some(cgroup) = &cgroup
@@ -296,6 +292,21 @@ pub(super) fn tolerate_absent(set: Result<(), CgroupError>) -> Result<(), Cgroup
     match set {
         Err(CgroupError::NoController { .. }) => Ok(()),
         other => other,
+    }
+}
+
+impl Layout {
+    /// Creates [`Self::meta`], which only the agent's user can open.
+    pub(crate) fn make_meta(&self) -> Result<(), ContainerError> {
+        make_dir("-", &self.meta(), PRIVATE)
+    }
+
+    /// Makes `sandbox` the newest one in `runs`.
+    pub(crate) fn move_sandbox(sandbox: &Path, runs: &Path) -> io::Result<()> {
+        let name = sandbox.file_name().unwrap_or_default();
+        make_dirs(runs, PASSABLE)?;
+        sandbox::point_latest(runs, &name.to_string_lossy())?;
+        fs::rename(sandbox, runs.join(name))
     }
 }
 

@@ -9,7 +9,6 @@ use headroom_allocator_core::names::name_error;
 use nix::sys::statvfs::statvfs;
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -147,22 +146,10 @@ fn remove_sandbox(layout: &Layout, sandbox: &Path, id: &str) -> io::Result<()> {
 }
 
 /// Lists one directory at a time, because there can be millions of paths.
-fn all_sandboxes(layout: &Layout) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn all_sandboxes(layout: &Layout) -> impl Iterator<Item = PathBuf> {
     let below = |name| move |dir: PathBuf| dirs(&dir.join(name));
     let agents = dirs(&layout.slaves()).into_iter();
     agents.flat_map(below("frameworks")).flat_map(below("executors")).flat_map(below("runs"))
-}
-
-/// Earlier releases let the group of a task's user read its sandbox.
-pub(super) fn close_to_groups(layout: &Layout) {
-    for sandbox in all_sandboxes(layout) {
-        if fs::metadata(&sandbox)
-            .is_ok_and(|found| found.uid() != 0 && found.mode() & 0o777 == 0o750)
-        {
-            // It may just have been removed.
-            let _ = fs::set_permissions(sandbox, fs::Permissions::from_mode(0o700));
-        }
-    }
 }
 
 /// Moves the ends of all tasks by `leap_ms`, as the wall clock has done, but not beyond `now`.

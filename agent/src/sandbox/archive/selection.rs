@@ -9,7 +9,7 @@ use std::{
 
 const WILDCARDS: [char; 3] = ['*', '?', '['];
 /// Before the path of `ExecStart.pack`, this asks for a result, whose [`Selection`] follows as JSON on standard input.
-/// It does not change where the path leads, so it passes allocators before 0.7, and their nodes pack all that is there.
+/// Clients and agents of 0.13 know no other way to say that.
 pub const RESULT_PREFIX: &str = ".//./";
 
 /// As `UploadPath` of inputs.proto.

@@ -78,9 +78,7 @@ pub(super) fn nonzero_extents(file: &File, bytes: u64) -> io::Result<Vec<Extent>
 
 /// Makes `header` that of a sparse file of this size. Returns the extension blocks, which go before its data.
 ///
-/// A node before 0.7 drops those blocks when it joins results for `--input-from`, and expands the data. With the whole
-/// map in the header it would then unpack wrong content without an error. So the header has only an extent at offset 0,
-/// which Python's tarfile ignores elsewhere.
+/// The header itself has only an extent at offset 0, because Python's tarfile ignores such an extent elsewhere.
 pub(super) fn describe(header: &mut Header, extents: &[Extent], bytes: u64) -> Vec<u8> {
     let set = |slot: &mut GnuSparseHeader, extent: &Extent| {
         slot.set_offset(extent.start);

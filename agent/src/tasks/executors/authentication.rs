@@ -22,7 +22,7 @@ pub const TOKEN_VARIABLE: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
 pub struct Credentials {
     /// The id of its container.
     pub container: String,
-    /// Absent in containers of an older agent.
+    /// The one in its environment.
     pub token: Option<String>,
     /// The container's processes are in there.
     pub cgroup: Option<ContainerCgroup>,

@@ -71,14 +71,12 @@ pub(super) fn docker_in(
     })
 }
 
-/// Takes the options and their marker out, and adds the labels and the name that Docker Compose gives an instance.
+/// Clients of 0.13 send this parameter beside the options, and their stored jobs have it.
+const OPTIONS_MARKER: &str = "upgrade-this-agent-for-typed-options";
+
+/// Takes the options out, and adds the labels and the name that Docker Compose gives an instance.
 fn take_options(given: &mut wire::DockerContainer) -> Result<Option<docker::Options>, OrderError> {
-    if given.has_options_marker() && given.options.is_none() {
-        let why =
-            "the allocator is too old for its options, and has dropped them; upgrade the allocator";
-        return Err(OrderError::Docker(why.into()));
-    }
-    given.parameters.retain(|parameter| parameter.key != wire::DockerContainer::OPTIONS_MARKER);
+    given.parameters.retain(|parameter| parameter.key != OPTIONS_MARKER);
     let Some(mut options) = given.options.take() else { return Ok(None) };
     if let Some(wire::ServiceInstance { project, service, number, .. }) = &given.instance {
         options.labels.insert(docker::PROJECT_LABEL.to_owned(), project.clone());
@@ -140,16 +138,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_never_dropped_between_versions() {
-        let mut sent = wire::DockerContainer { image: "i".into(), ..Default::default() };
-        sent.set_options(wire::DockerOptions { read_only: true, ..Default::default() });
+    fn the_marker_of_a_stored_job_is_no_parameter() {
+        let sent = wire::DockerContainer {
+            image: "i".into(),
+            options: Some(Box::new(wire::DockerOptions { read_only: true, ..Default::default() })),
+            parameters: vec![wire::DockerParameter {
+                key: OPTIONS_MARKER.into(),
+                value: String::new(),
+            }],
+            ..Default::default()
+        };
         let received = |docker| {
             docker_in(wire::Container { kind: Some(wire::container::Kind::Docker(docker)) }, "")
         };
-        let spec = received(sent.clone()).expect("a container");
+        let spec = received(sent).expect("a container");
         assert!(spec.parameters.is_empty() && spec.options.is_some_and(|it| it.read_only));
-        let through_an_old_allocator = wire::DockerContainer { options: None, ..sent };
-        let error = received(through_an_old_allocator).expect_err("no options").to_string();
-        assert!(error.contains("upgrade the allocator"), "{error}");
     }
 }

@@ -114,16 +114,11 @@ impl Directory {
         agent: AgentId,
         request: impl FnOnce(u64) -> Out,
     ) -> Result<v1::FileChunk, FileError> {
-        self.reads.ask(agent, &self.known(agent)?.0, request, READ_TIMEOUT).await
+        self.reads.ask(agent, &self.way_to(agent)?, request, READ_TIMEOUT).await
     }
 
-    /// The way to an agent, and whether it uploads files.
-    fn known(&self, agent: AgentId) -> Result<(mpsc::Sender<Box<Out>>, bool), FileError> {
-        let known = self
-            .lock()
-            .get(&agent)
-            .map(|known| (known.way.clone(), known.introduction.uploads_files));
-        known.ok_or(FileError::NotConnected(agent))
+    fn way_to(&self, agent: AgentId) -> Result<mpsc::Sender<Box<Out>>, FileError> {
+        self.lock().get(&agent).map(|known| known.way.clone()).ok_or(FileError::NotConnected(agent))
     }
 
     pub(crate) fn is_connected(&self, agent: AgentId) -> bool {
@@ -137,16 +132,14 @@ impl Directory {
         order: v1::UploadFiles,
     ) -> Result<v1::UploadReport, FileError> {
         let unreadable = |problem: String| FileError::Unreadable { agent, problem };
-        let (way, true) = self.known(agent)? else {
-            return Err(unreadable("it uploads nothing; upgrade it".to_owned()));
-        };
+        let way = self.way_to(agent)?;
         let request = |request_id| Out::UploadFiles(v1::UploadFiles { request_id, ..order });
         let answer =
             self.reads.ask(agent, &way, request, headroom_server::s3::URL_LIFETIME).await?;
         v1::UploadReport::decode(&*answer.data).map_err(|error| unreadable(error.to_string()))
     }
 
-    /// The agents that run images, each with its architecture. That is empty if it copies none.
+    /// The agents that run images, each with its architecture.
     pub(crate) fn image_nodes(&self) -> BTreeMap<AgentId, String> {
         let agents = self.lock();
         let able = agents.iter().filter(|(_, known)| known.introduction.runs_images);
@@ -179,14 +172,9 @@ impl Directory {
         request: impl FnOnce(u64) -> Out,
         timeout: Duration,
     ) -> Result<v1::ResolvedImage, FileError> {
-        let answer = self.reads.ask(agent, &self.known(agent)?.0, request, timeout).await?;
+        let answer = self.reads.ask(agent, &self.way_to(agent)?, request, timeout).await?;
         v1::ResolvedImage::decode(&*answer.data)
             .map_err(|error| FileError::Unreadable { agent, problem: error.to_string() })
-    }
-
-    /// Whether the agent is connected, and of a release that ignores requests for its Docker.
-    pub(super) fn ignores_docker_requests(&self, agent: AgentId) -> bool {
-        self.lock().get(&agent).is_some_and(|known| !known.introduction.answers_docker)
     }
 
     /// Asks an agent whether its tasks can work in a directory. `None`: it does not answer now.
@@ -195,10 +183,6 @@ impl Directory {
         agent: AgentId,
         probe: v1::ProbeDirectory,
     ) -> Option<v1::DirectoryAccess> {
-        if !self.lock().get(&agent)?.introduction.probes_directories {
-            let problem = "its agent is too old; upgrade it".to_owned();
-            return Some(v1::DirectoryAccess { problem, ..v1::DirectoryAccess::default() });
-        }
         let request = |request_id| Out::ProbeDirectory(v1::ProbeDirectory { request_id, ..probe });
         v1::DirectoryAccess::decode(&*self.ask(agent, request).await.ok()?.data).ok()
     }

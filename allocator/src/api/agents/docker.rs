@@ -32,9 +32,6 @@ impl NodeDocker for DockerService {
         let agent = agent_id.parse().map_err(|problem| wrong("agent_id", problem))?;
         let bytes = request.as_ref().ok_or_else(|| wrong("request", "is missing"))?.encoded_len();
         at_most("bytes of request", bytes, MAX_REQUEST_BYTES)?;
-        if self.directory.ignores_docker_requests(agent) {
-            return Err(Status::unimplemented(format!("agent {agent} is too old; upgrade it")));
-        }
         let epoch = self.driver.epoch().into();
         let order = |request_id| Message::AskDocker(AskDocker { epoch, request_id, request });
         let chunk = self.directory.ask(agent, order).await?;

@@ -49,7 +49,7 @@ impl ExecSessions {
         let (answer, answered) = oneshot::channel();
         self.lock().insert(ticket.1.clone(), (input, answer));
         send(ticket.1.clone())?;
-        let silent = "the task's agent does not answer; it may be older than this command";
+        let silent = "the task's agent does not answer";
         let output = timeout(TIMEOUT, answered).await.ok().and_then(Result::ok);
         output.ok_or_else(|| Status::deadline_exceeded(silent))
     }

@@ -73,16 +73,14 @@ impl Scheduler for SchedulerService {
     ) -> Result<Response<Events>, Status> {
         let rights = Rights::of(&request)?;
         let v1::SubscribeRequest { framework, suppressed_roles } = request.into_inner();
-        let is_retry = framework
-            .as_ref()
-            .and_then(|it| it.job.as_ref())
-            .is_some_and(|job| job.tasks.is_empty());
-        let Admitted { framework, info, session, submission } =
+        if framework.as_ref().is_some_and(|framework| framework.job.is_some()) {
+            return Err(convert::wrong("framework.job", wire::ONLY_FOR_SUBMISSIONS).into());
+        }
+        let Admitted { framework, info, session, .. } =
             admit(&self.driver, &rights, framework).await?;
-        let (name, job) = (info.name.clone(), submission.map(|submission| (submission, is_retry)));
-        let subscribed =
-            self.driver.subscribe_with_job((framework, info), job, (suppressed_roles, session));
-        let (framework, feed) = subscribed.await?;
+        let name = info.name.clone();
+        let (framework, feed) =
+            self.driver.subscribe(framework, info, suppressed_roles, session).await?;
         info!(%framework, name, "subscribed");
         let subscription =
             Subscription::new(feed, Caller { framework, session }, self.driver.clone());
@@ -179,17 +177,7 @@ impl Scheduler for SchedulerService {
         request: Request<v1::TeardownRequest>,
     ) -> Result<Response<CallResponse>, Status> {
         let caller = wire::caller_in(request.get_ref().caller())?;
-        let Some(exit_code) = request.get_ref().exit_code else {
-            return self.call(request, |_| Ok(Command::Unregister(caller))).await;
-        };
-        Rights::of(&request)?.check_session(caller).map_err(RightsError::from)?;
-        let finished = self.driver.change_jobs(move |jobs, core| {
-            core.decide(Command::Unregister(caller))?;
-            jobs.engine.report_exit_code(caller.framework, exit_code.min(u8::MAX.into()));
-            Ok(())
-        });
-        finished.await?;
-        Ok(Response::new(CallResponse {}))
+        self.call(request, |_| Ok(Command::Unregister(caller))).await
     }
 }
 

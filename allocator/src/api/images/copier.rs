@@ -49,8 +49,7 @@ impl Images {
     }
 
     async fn copy(&self, need: &Need) -> Outcome {
-        let mut nodes = self.candidates(need).await;
-        nodes.retain(|node| !node.architecture.is_empty());
+        let nodes = self.candidates(need).await;
         let Some(first) = nodes.first().cloned() else { return Outcome::NoNode };
         let own = nodes.iter().filter(|node| node.gets_login || !first.gets_login);
         let architectures: BTreeSet<_> = own.map(|node| node.architecture.clone()).collect();

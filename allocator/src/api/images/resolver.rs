@@ -40,8 +40,6 @@ pub(super) fn answer_of(
         Ok(failure) => failure,
         Err(error) => ResolvedImage { is_unreachable: true, ..temporary(error.to_string()) },
     };
-    // Older agents do not tell these apart.
-    failure.is_unreachable |= failure.is_temporary && node.architecture.is_empty();
     if failure.is_unreachable {
         failure.problem = format!("on {}: {}", node.hostname, failure.problem);
     }

@@ -27,14 +27,12 @@ use headroom_jobs::{
     kinds::service::redeploy::{self, Comparison},
 };
 use headroom_proto::v1::{self, allocator_message::Message};
-use headroom_server::store::ObjectId;
 use prost::Message as _;
 use std::sync::Arc;
 use tokio::{sync::mpsc, task::JoinSet};
 use tonic::Status;
 use tracing::debug;
 
-const MAX_INPUTS: usize = 128;
 const MAX_OUTPUTS: usize = 64;
 const MAX_OUTPUT_BYTES: usize = 512;
 /// Maximum number of owners' rights that are checked at once.
@@ -60,7 +58,6 @@ pub(crate) async fn admit(
         rights.viewer(if described.login.is_empty() { &described.user } else { &described.login });
     check_outputs(&described.outputs)?;
     at_most("framework.optional_outputs", described.optional_outputs.len(), MAX_OUTPUTS)?;
-    check_inputs(&described.inputs)?;
     // It names the queue, so callers must not choose it.
     described.login.clone_from(&viewer.name);
     let names_no_role = described.roles.is_empty() && ["", "*"].contains(&described.role.as_str());
@@ -78,11 +75,6 @@ pub(crate) async fn admit(
             )
             .into());
         }
-        if let Some(id) = framework.filter(|_| job.tasks.is_empty()) {
-            let number = driver
-                .peek_jobs(move |_, jobs| jobs.engine.of_framework(id).map(|job| job.number()));
-            check_retry(driver, rights, number.await?.unwrap_or_default()).await?;
-        }
         job.inputs()
             .try_for_each(|uri| rights.check_file(uri))
             .map_err(|denied| Status::permission_denied(denied.to_string()))?;
@@ -93,9 +85,8 @@ pub(crate) async fn admit(
         confine_all(rights, &info.user, job).await?;
         job.submitter = rights.local_user.clone().unwrap_or_default();
     }
-    let submission = spec::name_of(&info)
-        .map(|_| spec::submission(viewer.name, described, &info))
-        .transpose()?;
+    let submission =
+        info.is_job.then(|| spec::submission(viewer.name, described, &info)).transpose()?;
     Ok(Admitted { framework, info, session, submission })
 }
 
@@ -109,7 +100,7 @@ async fn check_within_parent(
     let Some(scope) = rights.principal.scope() else { return Ok(()) };
     let refuse =
         |thing| Status::permission_denied(Denied::OutOfScope { job: scope.job, thing }.to_string());
-    if scope.is_lent && !is_lent && !job.tasks.is_empty() {
+    if scope.is_lent && !is_lent {
         let denied = Denied::GuaranteedChild { job: scope.job };
         return Err(Status::permission_denied(denied.to_string()));
     }
@@ -147,14 +138,6 @@ pub(super) async fn check_retry(
         .await
         .map(drop)
         .map_err(Status::permission_denied)
-}
-
-fn check_inputs(inputs: &[String]) -> Result<(), Wrong> {
-    at_most("framework.inputs", inputs.len(), MAX_INPUTS)?;
-    match inputs.iter().position(|uri| !matches!(ObjectId::of_uri(uri), Some(Ok(_)))) {
-        Some(at) => Err(wrong(format_args!("framework.inputs[{at}]"), "is not from PutInput")),
-        None => Ok(()),
-    }
 }
 
 fn check_outputs(outputs: &[String]) -> Result<(), Wrong> {

@@ -54,7 +54,6 @@ fn complete(specification: Option<v1::FrameworkInfo>) -> Result<v1::FrameworkInf
         .filter(|_| info.says_wants || prefix != RUN_PREFIX)
         .unwrap_or(&info.name);
     let name = task_name("specification.name", name.to_owned())?;
-    job.starts_at_once = true;
     for one in &mut job.tasks {
         let (task, wanted) = (one.task.get_or_insert_default(), one.wanted.get_or_insert_default());
         if task.task_id.is_empty() {

@@ -101,7 +101,7 @@ impl AccessService {
             .map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
-    /// Whether a node or a person knows the allocator by this address. Earlier releases did not record which.
+    /// Whether a node or a person knows the allocator by this address. One whose address is unknown may.
     fn has_members_at(&self, address: SocketAddr) -> bool {
         self.driver.access().credentials.values().any(|credential| {
             matches!(credential.holder, Holder::Node { .. } | Holder::Person { .. })

@@ -154,8 +154,7 @@ fn sort_out(
         let introduced = introductions.get(id).filter(|_| *is_connected);
         match introduced.map(|introduced| introduced.key.parse::<Fingerprint>()) {
             Some(Ok(key)) => members.push((hostname.clone(), *id, key.to_string())),
-            Some(Err(_)) => left_out
-                .push(format!("{hostname}: its agent is of an earlier release; upgrade it first")),
+            Some(Err(_)) => left_out.push(format!("{hostname}: its agent has named no key")),
             None if access.has_key(*id) => {}
             None => left_out.push(format!(
                 "{hostname}: it is away; when it is back, let it join with `headroom invite`"

@@ -53,7 +53,6 @@ pub(crate) struct TaskFile {
     operator: OperatorService,
     start: (FrameworkId, TaskHandle),
     agent: AgentId,
-    is_latest: bool,
     wanted: v1::ReadFile,
 }
 
@@ -121,9 +120,6 @@ impl TaskFile {
 
     async fn ask(&self, request: v1::ReadFile) -> Result<v1::FileChunk, Status> {
         let chunk = self.operator.directory.read(self.agent, request).await?;
-        if !self.is_latest && chunk.container_id.is_empty() {
-            return Err(Status::not_found("its agent reads only the latest start; upgrade it"));
-        }
         Ok(chunk)
     }
 }
@@ -156,13 +152,13 @@ impl OperatorService {
     ) -> Result<TaskFile, Status> {
         let latest = self.find(request.task_id.clone(), request.framework_id.clone()).await?;
         let (found, container_id) = match request.start_id.as_str() {
-            "" => (latest.clone(), String::new()),
+            "" => (latest, String::new()),
             id => self.find_start(&request.task_id, id, latest.framework).await?,
         };
         self.check_owner(rights, Thing::Output(&request.task_id), &found).await?;
-        let (start, is_latest) = ((found.framework, found.handle), found.handle == latest.handle);
+        let start = (found.framework, found.handle);
         let wanted = read_file(request, found.framework, container_id);
-        Ok(TaskFile { operator: self.clone(), start, agent: found.agent, is_latest, wanted })
+        Ok(TaskFile { operator: self.clone(), start, agent: found.agent, wanted })
     }
 
     /// Leaves out what is on no job's record, or cannot be read now.
@@ -189,13 +185,7 @@ impl OperatorService {
             let wanted = read_file(read, found.framework, container_id);
             let (offset, max_bytes) = (wanted.offset, wanted.max_bytes.min(MAX_LOG_READ_BYTES));
             let start = (found.framework, found.handle);
-            let file = TaskFile {
-                operator: self.clone(),
-                start,
-                agent: found.agent,
-                is_latest: false,
-                wanted,
-            };
+            let file = TaskFile { operator: self.clone(), start, agent: found.agent, wanted };
             open.spawn(async move { Some((position, file.read(offset, max_bytes).await.ok()?)) });
         }
         let chunks = open.join_all().await.into_iter().flatten();

@@ -15,7 +15,7 @@ use axum::{
     extract::{Extension, Query, State},
 };
 use headroom_allocator_core::{frameworks::Framework, tasks::Task};
-use headroom_proto::{jobs::job_name, v1};
+use headroom_proto::v1;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
@@ -105,10 +105,9 @@ fn frameworks(
     params: &Params,
 ) -> Answer {
     let is_wanted = |Framework { id, info, .. }: &&Framework| {
-        let is_job = info.is_job || job_name(&info.name).is_some();
         let mut names = info.roles.iter().chain([&info.name]);
         scope.lists(*id)
-            && (!is_job || params.show == "jobs")
+            && (!info.is_job || params.show == "jobs")
             && names.any(|name| name.to_lowercase().contains(search))
     };
     let all = state.frameworks.values().filter(is_wanted);

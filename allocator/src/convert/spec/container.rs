@@ -80,10 +80,6 @@ fn options(field: &dyn Fn(&str) -> String, docker: &v1::DockerContainer) -> Resu
         return Err(wrong(field("port_mappings"), "a range needs `is_extra` and `options`"));
     }
     let Some(options) = &docker.options else { return Ok(()) };
-    if !docker.has_options_marker() {
-        let marker = v1::DockerContainer::OPTIONS_MARKER;
-        return Err(wrong(field("options"), format_args!("need the parameter {marker:?}")));
-    }
     if let Some(name) = options.labels.keys().find(|name| name.starts_with("headroom.")) {
         return Err(wrong(field("options.labels"), format_args!("{name:?} is the agent's to set")));
     }

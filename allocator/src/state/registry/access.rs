@@ -13,7 +13,7 @@ use std::{
     net::SocketAddr,
 };
 
-/// Stands for the address of the members' port if a backup of an earlier release does not name it.
+/// Stands for the address of the members' port if a backup does not name it.
 pub const ANY_ADDRESS: &str = "auto";
 
 /// How a restored registry differs from the one that it replaces, or from none.
@@ -91,7 +91,6 @@ fn keep_closed(restored: &mut Content, replaced: &Content) {
                 | Record::Credential(_, Some(Credential { holder: Holder::Node { .. }, .. }))
         )
     });
-    restored.version = restored.version.max(replaced.version);
 }
 
 fn revocations(content: &Content) -> BTreeMap<Revoked, u64> {
@@ -152,9 +151,7 @@ fn take_from_replaced(
         let key = record.key();
         restored.values.extend(replaced.values.get(&key).map(|value| (key.clone(), value.clone())));
         restored.records.push(record.clone());
-        restored.version.format = restored.version.format.max(replaced.version.format);
     }
-    restored.version = restored.version.with(&restored.records);
 }
 
 /// Where the members of a closed cluster expect its allocator. `None`: it has none on other machines.
@@ -179,7 +176,6 @@ pub(super) fn members_port(restored: &Content, now_s: u64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::record::Version;
 
     const CLOSED: &str = r#"access/closing {"closing":"closed","cluster":"k"}"#;
     const NODE: &str = r#"credential/n {"holder":"node","hostname":"n1"}"#;
@@ -189,7 +185,7 @@ mod tests {
     fn content(records: &[&str]) -> Content {
         let records = records.iter().filter_map(|record| record.split_once(' '));
         let values = records.map(|(key, value)| (key.to_owned(), value.as_bytes().to_vec()));
-        Content::read(Version::OWN, values.collect()).expect("records")
+        Content { values: values.collect(), ..Content::default() }.with_records().expect("records")
     }
 
     #[test]
@@ -201,9 +197,8 @@ mod tests {
         let names = |members: &[v1::Member]| members.iter().map(|it| it.name.clone()).collect();
         let named: [Vec<_>; 3] = [names(&report.returning), names(&report.lost), report.regranted];
         assert_eq!(named, [["eve"], ["ci"], ["eve"]]);
-        let stored = Content::read(restored.version, restored.values).expect("records");
+        let stored = restored.with_records().expect("records");
         assert!(closed(&stored).is_some() && credentials(&stored, 5).keys().eq(["e", "n"]));
-        assert_eq!(stored.version.needs, 5, "an allocator that knows no keys could lead");
     }
 
     #[test]
@@ -227,7 +222,7 @@ mod tests {
         ]);
         let report = reconcile(&mut restored, &replaced, 5);
         assert!(report.grants.keys().eq(["ci", "dan"]) && !report.grants["ci"].operator);
-        let stored = Content::read(restored.version, restored.values).expect("records");
+        let stored = restored.with_records().expect("records");
         assert!(credentials(&stored, 5).keys().eq(["t"]));
         assert!(!stored.values.contains_key("secret/eve/KEY"));
         assert_eq!(revocations(&stored), revocations(&replaced));

@@ -1,7 +1,7 @@
 //! The folder beside a backup that has the files of the store. The backup's first line names it, so that it is found
 //! after the backup was renamed or compressed.
 //!
-//! That name is not part of the checksum, which earlier releases would refuse. Each file is checked by its own hash.
+//! The client adds that name, so it is not part of the allocator's checksum. Each file is checked by its own hash.
 
 use super::export::GZIP;
 use flate2::read::MultiGzDecoder;
@@ -27,7 +27,7 @@ struct Head {
     /// Tells a backup from other JSON.
     #[serde(rename = "complete_since")]
     _complete_since: u32,
-    /// Empty: the files were left out. Release 0.6 did not write it.
+    /// Empty: the files were left out.
     files: Option<String>,
 }
 

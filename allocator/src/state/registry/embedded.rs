@@ -3,13 +3,13 @@
 mod file;
 
 use super::{
-    Content, REGISTRY_FILE, RegistryError, Store, Values,
+    Changes, Content, REGISTRY_FILE, RegistryError, Snapshot, Store, Values,
     lock::{Lock, Noted, directory_error},
 };
 use file::Meta;
 use headroom_allocator_core::{
     epoch::Epoch,
-    record::{FORMAT, Newer, Record},
+    record::{FORMAT, Record},
 };
 use redb::Database;
 use std::{
@@ -26,10 +26,8 @@ pub struct Embedded {
     /// None after a failure: redb then has to open the file again.
     database: Option<Database>,
     meta: Meta,
-    found_format: u64,
     /// All that is durable.
     values: Values,
-    newer: Newer,
     /// A commit failed, and whether the file has it is not certain. The next one writes everything.
     is_uncertain: bool,
     lock: Lock,
@@ -48,27 +46,18 @@ impl Embedded {
             file: directory.join(REGISTRY_FILE),
             database: None,
             meta: Meta::default(),
-            found_format: FORMAT,
             values: Values::new(),
-            newer: Newer::default(),
             is_uncertain: false,
             lock,
         };
         let database = store.open_file()?;
         let found = file::read(&database).map_err(|error| store.failed(error))?;
-        let needs = found.meta.version.needs;
-        if needs > FORMAT {
-            return Err(RegistryError::Newer { path: store.file, found: needs });
+        if found.meta.format > FORMAT {
+            return Err(RegistryError::Newer { path: store.file, found: found.meta.format });
         }
         store.database = Some(database);
         (store.meta, store.values) = (found.meta, found.values);
-        store.found_format = found.format;
         Ok(store)
-    }
-
-    /// The format that the registry had when it was opened.
-    pub(crate) const fn found_format(&self) -> u64 {
-        self.found_format
     }
 
     fn open_file(&self) -> Result<Database, RegistryError> {
@@ -104,12 +93,8 @@ impl Embedded {
         missing == 0
     }
 
-    fn write(&mut self, epoch: Option<Epoch>, records: &[Record]) -> Result<(), RegistryError> {
-        let version = self.meta.version.with(records);
-        let meta = Meta { epoch, version, commits: self.meta.commits + 1 };
-        let newer = &mut self.newer;
-        let changes = records.iter().map(|record| (record.key(), newer.value(record)));
-        let changes: Vec<_> = changes.collect();
+    fn write(&mut self, meta: Meta, changes: Changes) -> Result<(), RegistryError> {
+        let meta = Meta { commits: self.meta.commits + 1, ..meta };
         let database = match self.database.take() {
             Some(database) => database,
             None => self.open_file()?,
@@ -159,35 +144,40 @@ impl Embedded {
 
 impl Store for Embedded {
     /// From memory. After a failed commit the next one makes the file the same.
-    fn load(&mut self) -> Result<Content, RegistryError> {
-        let content = Content::read(self.meta.version, self.values.clone());
-        let unreadable = |source| RegistryError::Unreadable { path: self.file.clone(), source };
-        let content = content.map_err(unreadable)?;
-        self.newer = content.newer.clone();
+    fn read(&mut self) -> Result<Snapshot, RegistryError> {
         let heard = match self.lock.noted {
             Noted::Commits(_, epoch) => epoch,
             Noted::Nothing | Noted::Unknown => 0,
         };
-        let (epoch, is_complete) = (self.meta.epoch, self.is_complete());
-        Ok(Content { epoch, heard, is_complete, ..content })
+        let content = Content {
+            values: self.values.clone(),
+            epoch: self.meta.epoch,
+            heard,
+            is_complete: self.is_complete(),
+            ..Content::default()
+        };
+        Ok(Snapshot { path: self.file.clone(), format: self.meta.format, content })
+    }
+
+    fn migrate(&mut self, changes: Changes) -> Result<(), RegistryError> {
+        self.write(Meta { format: FORMAT, ..self.meta }, changes)
     }
 
     fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), RegistryError> {
-        self.write(Some(epoch), &[])?;
+        self.write(Meta { epoch: Some(epoch), ..self.meta }, Changes::new())?;
         // From here on the registry says itself since when it is complete.
         self.lock.noted = Noted::Commits(self.meta.commits, epoch.number);
         Ok(())
     }
 
     fn commit(&mut self, records: &[Record]) -> Result<(), RegistryError> {
-        self.write(self.meta.epoch, records)
+        self.write(self.meta, records.iter().map(|record| (record.key(), record.value())).collect())
     }
 
     fn replace(&mut self, epoch: Epoch, content: &Content) -> Result<(), RegistryError> {
         self.values = content.values.clone();
-        self.meta.version = content.version;
         // The file then gets everything in one transaction.
         self.is_uncertain = true;
-        self.write(Some(epoch), &[])
+        self.write(Meta { epoch: Some(epoch), format: FORMAT, ..self.meta }, Changes::new())
     }
 }

@@ -3,12 +3,12 @@
 
 mod cluster;
 
-use super::{Content, OwnKey, RegistryError, Store, own_key::demanded};
+use super::{Changes, Content, OwnKey, RegistryError, Snapshot, Store, own_key::demanded};
 use crate::state::{candidacy::Candidacy, ensemble_acls::Audience, lease::Lease};
 use cluster::Note;
 use headroom_allocator_core::{
     epoch::Epoch,
-    record::{Newer, Record, Version},
+    record::{FORMAT, Record},
 };
 use headroom_client::discovery::EnsembleUrl;
 use headroom_zookeeper::{
@@ -25,7 +25,6 @@ pub(crate) struct Ensemble {
     url: EnsembleUrl,
     lease: Lease,
     note: Note,
-    newer: Newer,
     candidacy: Candidacy,
     registry: Registry<Candidacy>,
 }
@@ -42,17 +41,8 @@ impl Ensemble {
         lease: Lease,
     ) -> Result<Self, RegistryError> {
         let note = state_dir.map_or_else(|| Ok(Note::none()), Note::read)?;
-        let Version { format, needs } = Version::OWN;
-        let registry = Registry::new(candidacy.clone(), (format, needs), MAX_PART_BYTES);
-        Ok(Self {
-            runtime: Handle::current(),
-            url,
-            lease,
-            note,
-            newer: Newer::default(),
-            candidacy,
-            registry,
-        })
+        let registry = Registry::new(candidacy.clone(), FORMAT, MAX_PART_BYTES);
+        Ok(Self { runtime: Handle::current(), url, lease, note, candidacy, registry })
     }
 
     /// Checks whether this allocator could lead: the registry is its cluster's, it knows the format, and
@@ -121,18 +111,23 @@ impl Ensemble {
 }
 
 impl Store for Ensemble {
-    fn load(&mut self) -> Result<Content, RegistryError> {
+    fn read(&mut self) -> Result<Snapshot, RegistryError> {
         self.wait(async |registry| registry.open().await)?;
         self.note.check(&self.url, self.registry.cluster())?;
         let found = self.wait(async |registry| registry.load().await)?;
-        let (format, needs) = found.format;
-        let version = Version { format, needs };
-        let content = Content::read(version, found.records.into_iter().collect());
-        let content =
-            content.map_err(|source| RegistryError::Unreadable { path: self.path(), source })?;
-        self.newer = content.newer.clone();
         let epoch = found.epoch.map(|(number, complete_since)| Epoch { number, complete_since });
-        Ok(Content { cluster: found.cluster, epoch, is_complete: true, ..content })
+        let content = Content {
+            values: found.records.into_iter().collect(),
+            cluster: found.cluster,
+            epoch,
+            is_complete: true,
+            ..Content::default()
+        };
+        Ok(Snapshot { path: self.path(), format: found.format, content })
+    }
+
+    fn migrate(&mut self, changes: Changes) -> Result<(), RegistryError> {
+        self.wait(async move |registry| registry.migrate(changes).await)
     }
 
     fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), RegistryError> {
@@ -144,16 +139,10 @@ impl Store for Ensemble {
     }
 
     fn commit(&mut self, records: &[Record]) -> Result<(), RegistryError> {
-        let has_secret = records.iter().any(|record| matches!(record, Record::Secret(..)));
-        let for_secrets = has_secret.then(|| {
-            let Version { format, needs } = Version::OWN.with(records);
-            Demand { format: (format, needs), key: self.registry.key().map(str::to_owned) }
-        });
-        let demand = demand(Version::OWN, records).or(for_secrets);
-        let newer = &mut self.newer;
+        let demand = demand(records);
         let closing = records.iter().rev().find_map(demanded);
-        let records = records.iter().map(|record| (record.key(), newer.value(record)));
-        let records: Vec<_> = records.collect();
+        let records: Changes =
+            records.iter().map(|record| (record.key(), record.value())).collect();
         self.wait(async move |registry| registry.commit(records, demand).await)?;
         closing.map_or(Ok(()), |key| self.protect(Audience::of_cluster(key)))
     }
@@ -161,9 +150,7 @@ impl Store for Ensemble {
     fn replace(&mut self, epoch: Epoch, content: &Content) -> Result<(), RegistryError> {
         let cluster = self.cluster(content.cluster.clone());
         let epoch = (epoch.number, epoch.complete_since);
-        let Version { format, needs } = content.version;
-        let own = || Demand { format: (format, needs), key: None };
-        let demand = demand(content.version, &content.records).unwrap_or_else(own);
+        let demand = demand(&content.records).unwrap_or_default();
         self.protect(Audience::of_cluster(demand.key.as_deref()))?;
         let values = content.values.clone();
         self.wait(async move |registry| registry.replace(cluster, epoch, demand, values).await)
@@ -171,8 +158,6 @@ impl Store for Ensemble {
 }
 
 /// What the next leader needs because of these records. None: they don't say.
-fn demand(version: Version, records: &[Record]) -> Option<Demand> {
-    let key = records.iter().rev().find_map(demanded)?.map(str::to_owned);
-    let Version { format, needs } = version.with(records);
-    Some(Demand { format: (format, needs), key })
+fn demand(records: &[Record]) -> Option<Demand> {
+    Some(Demand { key: records.iter().rev().find_map(demanded)?.map(str::to_owned) })
 }

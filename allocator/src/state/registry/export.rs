@@ -1,11 +1,9 @@
 //! A copy of a registry in a file: a line of JSON that describes it, then one for each record.
 
 use super::{Content, Values};
+use crate::migrate::{self, MigrationSettings};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
-use headroom_allocator_core::{
-    epoch::Epoch,
-    record::{FORMAT, Version},
-};
+use headroom_allocator_core::{epoch::Epoch, record::FORMAT};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::{
@@ -23,7 +21,7 @@ const MAX_BYTES: u64 = 1 << 30;
 #[derive(Serialize, Deserialize)]
 struct Head {
     format: u64,
-    /// See [`Version`]; none: `format`. A newer head with other fields must raise it.
+    /// It has no meaning, but counts for the checksum of a backup that has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     needs: Option<u64>,
     #[serde(default)]
@@ -39,7 +37,6 @@ struct Head {
 #[derive(Deserialize)]
 struct Format {
     format: u64,
-    needs: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,9 +58,8 @@ pub(crate) fn encode(content: &Content) -> io::Result<Vec<u8>> {
     }
     let Epoch { number: epoch, complete_since } = content.epoch.unwrap_or(Epoch::from(0));
     let (cluster, records) = (content.cluster.clone(), content.values.len());
-    let Version { format, needs } = content.version;
-    let needs = Some(needs).filter(|needs| *needs != format);
-    let head = Head { format, needs, cluster, epoch, complete_since, records, checksum: 0 };
+    let head =
+        Head { format: FORMAT, needs: None, cluster, epoch, complete_since, records, checksum: 0 };
     let head = Head { checksum: checksum(&head, &lines)?, ..head };
     let mut file = serde_json::to_vec(&head)?;
     file.push(b'\n');
@@ -85,12 +81,10 @@ pub(crate) fn decode(file: &[u8]) -> io::Result<Content> {
     let end = file.iter().position(|byte| *byte == b'\n');
     let (head, lines) = file.split_at(end.ok_or_else(|| damaged("it is empty".to_owned()))? + 1);
     // A newer format may have other fields.
-    let Format { format, needs } = serde_json::from_slice(head).map_err(no_copy)?;
-    let version = Version { format, needs: needs.unwrap_or(format) };
-    if version.needs > FORMAT {
+    let Format { format } = serde_json::from_slice(head).map_err(no_copy)?;
+    if format > FORMAT {
         return Err(damaged(format!(
-            "it needs format {}, this version knows up to {FORMAT}; use a newer one",
-            version.needs
+            "it has format {format}, this version knows up to {FORMAT}; use a newer one"
         )));
     }
     let head: Head = serde_json::from_slice(head).map_err(no_copy)?;
@@ -106,11 +100,15 @@ pub(crate) fn decode(file: &[u8]) -> io::Result<Content> {
         Ok::<_, io::Error>((key, value.get().as_bytes().to_vec()))
     };
     let lines = lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let values = lines.map(value).collect::<io::Result<Values>>()?;
-    let content = Content::read(version, values).map_err(|error| damaged(error.to_string()))?;
+    let mut values = lines.map(value).collect::<io::Result<Values>>()?;
+    if format < FORMAT {
+        let migrated = migrate::run(format, &mut values, &MigrationSettings::default());
+        migrated.map_err(|error| damaged(error.to_string()))?;
+    }
     let epoch = Some(Epoch { number: epoch, complete_since });
     // Nobody knows what came after the copy.
-    Ok(Content { cluster, epoch, is_complete: false, ..content })
+    let content = Content { values, cluster, epoch, is_complete: false, ..Content::default() };
+    content.with_records().map_err(|error| damaged(error.to_string()))
 }
 
 /// Everything in the file at `path`, which may be compressed.
@@ -169,7 +167,8 @@ mod tests {
         let content = Content {
             cluster: Some("one".to_owned()),
             epoch: Some(Epoch { number: 7, complete_since: 3 }),
-            ..Content::read(Version::OWN, values.into()).expect("two roles")
+            values: values.into(),
+            ..Content::default()
         };
         let file = encode(&content).expect("encoded");
         let same = |found: &Content| {
@@ -190,15 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_kept_or_named() {
-        let content = Content {
-            values: [("pool/a".to_owned(), b"{\n}".to_vec())].into(),
-            version: Version { format: FORMAT + 1, ..Version::OWN },
-            ..Content::default()
-        };
-        let found = decode(&encode(&content).expect("encoded")).expect("this version may lead");
-        assert_eq!((found.values["pool/a"].as_slice(), found.records.len()), (&b"{}"[..], 0));
-
+    fn a_newer_format_is_refused() {
         let newer = format!("{{\"format\":{},\"unheard\":\"of\"}}\n", FORMAT + 1);
         let error = decode(newer.as_bytes()).expect_err("newer").to_string();
         assert!(error.contains("use a newer one"), "{error}");
@@ -211,15 +202,14 @@ mod tests {
         #[test]
         fn any_lines_with_the_right_checksum_are_read_or_refused(
             lines in prop::collection::vec(("[a-z]{0,12}(/\\PC{0,9})?", "\\PC{0,20}"), 0..9),
-            noise: Vec<u8>, epoch: u32, needs: Option<u64>,
+            noise: Vec<u8>, epoch: u32, needs: Option<u64>, format in 1..=FORMAT,
         ) {
             let _ = decode(&noise);
             let line = |(key, text): &(String, String)| {
                 format!("{}\n", serde_json::json!({ "key": key, "value": { "name": text } }))
             };
             let records: String = lines.iter().map(line).collect();
-            let (cluster, format) = (None, FORMAT);
-            let head = Head { format, needs, cluster, epoch, complete_since: 0, records: lines.len(), checksum: 0 };
+            let head = Head { format, needs, cluster: None, epoch, complete_since: 0, records: lines.len(), checksum: 0 };
             let head = Head { checksum: checksum(&head, records.as_bytes())?, ..head };
             let _ = decode(format!("{}\n{records}", serde_json::to_string(&head)?).as_bytes());
         }

@@ -21,7 +21,7 @@ pub(super) const PRIVATE: u32 = 0o600;
 pub(super) enum Noted {
     /// There was no such file: no allocator has worked in this directory.
     Nothing,
-    /// An older allocator noted its process only.
+    /// The last holder has ended before it noted a commit.
     Unknown,
     /// So many commits were made, the last one in this epoch.
     Commits(u64, u32),

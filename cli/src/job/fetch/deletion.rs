@@ -3,7 +3,6 @@
 use std::{fs, io};
 
 use headroom_proto::v1::{OutputResult, ResultState, TaskAttempt, TaskRecord, exec_start::Action};
-use tonic::Code;
 
 use super::{Transfer, sandbox_ids};
 use crate::exec_stream::ExecStream;
@@ -37,7 +36,6 @@ impl Transfer {
                     .jobs()
                     .delete_result(self.request(task, attempt, &result.output))
                     .await
-                && status.code() != Code::Unimplemented
             {
                 return Err(self
                     .client

@@ -18,7 +18,7 @@ pub(super) enum Choice {
     Checkpoint,
 }
 
-/// For an attempt without a record of its results, and for an allocator before 0.7.0.
+/// For an attempt without a record of its results.
 fn of_attempt(attempt: &TaskAttempt, declared: &[String]) -> TaskResults {
     let output = |output: &String| {
         let file = attempt.stored_results.iter().find(|file| file.output == *output).cloned();

@@ -137,7 +137,7 @@ impl Digest {
         let system = system.and_then(|digest| digest.half_hours.at(slot)).unwrap_or(0.0);
         let until = |from_ns, to_ns: u64| Duration::from_nanos(to_ns.saturating_sub(from_ns));
         let noted_ns = self.peaks_ns.iter().find(|at_ns| HalfHours::slot(**at_ns) == slot);
-        // Checkpoints of earlier releases have only the half hour.
+        // Without the time of the peak, the start of its half hour counts.
         let earliest_ns = HalfHours::start_ns(slot).max(self.first_ns?);
         Some(DayPeak {
             peak,

@@ -181,13 +181,8 @@ impl DiskGuard {
     /// Goes on where an earlier agent stopped. Baselines are measured again.
     #[must_use]
     pub fn restore(protection: Protection, now: Time, saved: &SavedDisk) -> Self {
-        let mut rate = saved.limit;
-        // Earlier agents saved one limit for the requests of both directions.
-        if rate.read_iops == 0.0 {
-            rate.read_iops = rate.write_iops;
-        }
         Self {
-            limit: Limit::new(protection, rate),
+            limit: Limit::new(protection, saved.limit),
             claims: Claims::restore(now, &saved.claims),
             ..Self::new(protection, now)
         }

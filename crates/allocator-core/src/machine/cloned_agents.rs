@@ -110,7 +110,7 @@ impl Machine {
     fn is_copy(&self, now: Time, agent: &Agent, hello: &AgentHello) -> bool {
         let start = hello.starts.first().map_or("", String::as_str);
         if agent.start.is_empty() || start.is_empty() {
-            // Older agents do not name their starts. Then only the names of the nodes differ.
+            // Without the names of both starts, only the names of the nodes can differ.
             return agent.connected && agent.node.hostname != hello.hostname;
         }
         if *start == *agent.start {

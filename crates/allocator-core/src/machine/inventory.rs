@@ -189,7 +189,7 @@ impl Machine {
     }
 
     /// The role that a task counts for: the one it was launched in, even if its framework has left it.
-    /// An agent of an older version may name none; then it is the framework's first.
+    /// If that role cannot be had, it is the framework's first.
     fn role_of_held(&mut self, framework: FrameworkId, name: &str) -> Option<RoleSlot> {
         let named = is_role_name(name).then(|| self.state.roles.entry(name)).flatten();
         named.or_else(|| {

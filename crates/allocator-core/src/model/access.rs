@@ -92,7 +92,7 @@ pub struct Credential {
 }
 
 impl Credential {
-    /// The key of a gone agent is stored as expired, so that earlier releases don't accept it at all.
+    /// The key of a gone agent has expired, so every check of validity refuses it.
     pub(crate) const GONE: Option<u64> = Some(0);
 
     /// Whether it is the key of an agent that is gone for good. Its only use is to tell the agent so.
@@ -134,7 +134,7 @@ pub enum Holder {
     Guest {
         /// As what.
         guest: Guest,
-        /// How many may join. Earlier releases ignore it, and admit one.
+        /// How many may join.
         #[serde(default, skip_serializing_if = "Terms::is_default")]
         terms: Terms,
     },

@@ -66,8 +66,6 @@ pub struct FrameworkInfo {
     pub is_job: bool,
     /// It starts its tasks elsewhere before they are killed on a drained node, so a drain waits for that for a while.
     pub hands_over: bool,
-    /// Its job, as allocators up to registry format 6 stored it here.
-    pub job: Vec<u8>,
 }
 
 impl FrameworkInfo {
@@ -85,7 +83,7 @@ impl FrameworkInfo {
     pub(crate) fn check_size(&self) -> Result<(), Refusal> {
         let texts =
             self.roles.iter().chain([&self.name, &self.given_id, &self.user, &self.principal]);
-        let bytes = texts.map(String::len).sum::<usize>() + self.payload.len() + self.job.len();
+        let bytes = texts.map(String::len).sum::<usize>() + self.payload.len();
         if bytes <= MAX_FRAMEWORK_INFO_BYTES {
             return Ok(());
         }

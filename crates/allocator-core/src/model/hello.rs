@@ -24,7 +24,6 @@ pub struct AgentHello {
     /// cluster is open.
     pub key: Option<String>,
     /// Random names of the newest starts of agents with this state directory, the present one first.
-    /// Empty: an older agent.
     pub starts: Vec<String>,
     /// The newest epoch of the allocator that the agent knows. It refuses orders of older ones.
     pub epoch: u32,

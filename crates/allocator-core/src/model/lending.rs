@@ -44,7 +44,7 @@ impl fmt::Display for LendingMode {
 impl FromStr for LendingMode {
     type Err = String;
 
-    /// Also takes `true` and `false`, the only positions of release 0.1.0.
+    /// Also takes `true` and `false`, as the setting `lending.enabled` has them.
     fn from_str(text: &str) -> Result<Self, String> {
         if let Ok(on) = text.parse::<bool>() {
             return Ok(Self::from(on));

@@ -3,10 +3,7 @@
 //! A registry stores values under keys and knows nothing else of records: any store of keys and
 //! values can be one. The newest record of a key counts.
 
-mod newer;
 mod stored;
-
-pub use newer::{Newer, read_all};
 
 use crate::{
     amounts::ids::{self, AgentId, FrameworkId},
@@ -25,76 +22,15 @@ use crate::{
         volume::VolumeName,
     },
 };
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};
 use thiserror::Error;
 
-/// The newest format of records that this allocator knows. Format 1 is read too: it stored quotas by
-/// the position of each kind. Up to format 3, the maintenance schedule was one record.
-pub const FORMAT: u64 = 13;
+/// The format of all records. An allocator migrates a registry of a lower format, and refuses one of a higher format.
+pub const FORMAT: u64 = 14;
 
 /// Maximum size of a record's value. Every registry can store it.
 pub const MAX_RECORD_BYTES: usize = 256 << 10;
-
-/// Which allocators can lead with a registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
-    /// The newest format that an allocator has written there.
-    pub format: u64,
-    /// The format that an allocator must know to lead. A new format raises it if older allocators
-    /// would do harm by ignoring new kinds of records or new fields.
-    pub needs: u64,
-}
-
-impl Version {
-    /// Registries of this allocator.
-    pub const OWN: Self = Self { format: FORMAT, needs: 2 };
-    /// Allocators up to format 4 would let everybody into a closed cluster.
-    const CLOSED: Self = Self { format: FORMAT, needs: 5 };
-    /// Allocators up to format 6 cannot read the records of jobs. Those up to 8 would delete their stored results.
-    const WITH_JOBS: Self = Self { format: FORMAT, needs: 9 };
-    /// Allocators up to format 10 would take an array of gangs for one gang.
-    const WITH_GANG_ARRAYS: Self = Self { format: FORMAT, needs: 11 };
-    /// Allocators up to format 11 would start all workers of a pool, as tasks of an array.
-    const WITH_POOLS: Self = Self { format: FORMAT, needs: 12 };
-    /// Allocators up to format 12 would start a job without its secrets.
-    const WITH_SECRETS: Self = Self { format: FORMAT, needs: 13 };
-
-    /// What a registry has to say from now on, if these records are in it.
-    #[must_use]
-    pub fn with(self, records: &[Record]) -> Self {
-        records.iter().fold(self, |version, record| match record {
-            Record::Closing(Closing::Closed, _) => version.max(Self::CLOSED),
-            Record::Secret(_, Some(_)) => version.max(Self::WITH_SECRETS),
-            Record::Job(key, Some(json))
-                if key.starts_with("job/") && json.contains(r#""is_pool":true"#) =>
-            {
-                version.max(Self::WITH_POOLS)
-            }
-            Record::Job(key, Some(json))
-                if key.starts_with("job/") && json.contains(r#""is_gang_array":true"#) =>
-            {
-                version.max(Self::WITH_GANG_ARRAYS)
-            }
-            // Format 6 stored a job as a string.
-            Record::Job(key, Some(json)) if key.starts_with("job/") && json.starts_with('{') => {
-                version.max(Self::WITH_JOBS)
-            }
-            _ => version,
-        })
-    }
-
-    /// The version of a registry with records of both.
-    #[must_use]
-    pub fn max(self, other: Self) -> Self {
-        Self { format: self.format.max(other.format), needs: self.needs.max(other.needs) }
-    }
-}
-
-impl Default for Version {
-    fn default() -> Self {
-        Self::OWN
-    }
-}
 
 /// One record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,17 +102,21 @@ pub enum Record {
 }
 
 /// What the registry stores of an agent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownAgent {
     /// The node's name.
     pub hostname: String,
     /// [`crate::model::command::AgentHello::instance`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub instance: String,
     /// The first of [`crate::model::command::AgentHello::starts`], if a copy of the agent was seen.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub start: String,
     /// Starts of its copies that cannot be told from its own by the newest one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<String>,
     /// Whether it offered no guaranteed resources when it was last connected.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lends_only: bool,
 }
 
@@ -253,11 +193,9 @@ impl Record {
     /// The record behind a key and its value.
     ///
     /// # Errors
-    /// No allocator up to this [`FORMAT`] wrote it.
+    /// It is no record of this [`FORMAT`].
     pub fn read(key: &str, value: &[u8]) -> Result<Self, Unreadable> {
-        let read = stored::read(key, value);
-        let read = read.and_then(|record| record.ok_or("it is no kind of record".to_owned()));
-        read.map_err(|problem| Unreadable { key: key.to_owned(), problem })
+        stored::read(key, value).map_err(|problem| Unreadable { key: key.to_owned(), problem })
     }
 
     /// The highest epoch of the ids in it: ids of later epochs never collide with them.

@@ -73,14 +73,6 @@ pub struct TaskUsage {
     pub needed_memory_milli_mib: Option<u64>,
 }
 
-impl TaskUsage {
-    /// Agents before 0.12 report only the working set.
-    #[must_use]
-    pub fn memory_need_milli_mib(&self) -> Option<u64> {
-        self.needed_memory_milli_mib.or(self.usage.memory_milli_mib)
-    }
-}
-
 /// An image in the caches of nodes, which keep those of each principal apart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageKey {

@@ -86,7 +86,7 @@ pub(crate) fn lendable(
 /// no forecast to lend them. Zero if the node's usage is not measured.
 fn idle_cpus(agent: &Agent, settings: &Settings) -> u64 {
     let all = ceiling(agent.total.amounts, settings).cpus_milli();
-    owners_cpus_now(&agent.report).map_or(0, |used| all.saturating_sub(used))
+    agent.report.owners_cpus_now_milli.map_or(0, |used| all.saturating_sub(used))
 }
 
 /// The CPUs that an agent with `lends_only` lends. A task requests one CPU by default, and would wait for seconds
@@ -117,11 +117,6 @@ pub(crate) fn rounds_up(agent: &Agent, settings: &Settings) -> bool {
     agent.lends_only
         && idle_milli < MIN_IDLE_CPU_MILLI
         && rounded_idle_cpus(agent, settings) > idle_milli
-}
-
-/// Agents of earlier releases report only the average of a minute.
-pub(crate) fn owners_cpus_now(report: &AgentReport) -> Option<u64> {
-    report.owners_cpus_now_milli.or(report.owners_cpus_milli)
 }
 
 /// Memory that no guaranteed task has requested and the system does not use now, in thousandths of a

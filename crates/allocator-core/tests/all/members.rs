@@ -71,7 +71,7 @@ fn the_key_of_a_gone_agent_only_tells_it_so() {
     cluster.apply(Command::MarkGone(agent));
 
     let kept = cluster.machine.state().access.find("key", 5).expect("it is still recognised");
-    assert!(!kept.is_valid(0), "an earlier release would take it for a member's");
+    assert!(!kept.is_valid(0), "it is no member's key any more");
     let renamed = AgentHello { key, instance: "new".into(), ..hello() };
     for hello in [member, renamed.clone()] {
         let refused = cluster.try_apply(Command::AgentHello(hello));

@@ -36,7 +36,6 @@ pub struct Submission {
     /// That of the live job to update.
     pub framework: Option<FrameworkId>,
     pub summary: Summary,
-    /// Without tasks: the client launches them.
     pub spec: JobSpec,
     pub rows: Arc<[String]>,
     pub waits_for: Vec<Dependency>,
@@ -125,11 +124,6 @@ impl Engine {
             return Ok(number);
         };
         let number = job.number();
-        if spec.tasks.is_empty() {
-            // Its client subscribes again.
-            subscribe(framework, &summary, job.spec())?;
-            return Ok(number);
-        }
         check_live(job)?;
         self.check_writable()?;
         if !job.rows().is_empty() && spec.count() != job.tasks.count() {
@@ -153,12 +147,11 @@ impl Engine {
     }
 
     /// Gives a job the next number.
-    pub fn insert(&mut self, now: Now, mut job: Job, framework: FrameworkId) -> u64 {
+    fn insert(&mut self, now: Now, mut job: Job, framework: FrameworkId) -> u64 {
         self.last_number += 1;
         let (number, header) = (self.last_number, job.header_mut());
         header.number = number;
         header.submitted_ms = now.unix_ms;
-        header.has_result_records = true;
         self.by_name.entry(header.summary.name.clone()).or_default().insert(number);
         self.jobs.insert(number, job);
         self.storage.is_counter_unsaved = true;
@@ -344,7 +337,6 @@ impl Engine {
         self.keep_inputs(job, &positions, &mut dependencies)?;
         self.check_no_cycle(number, &dependencies)?;
         self.check_sources(&dependencies)?;
-        spec.awaits_client = false;
         let task_ids: Vec<_> = positions.iter().map(|position| spec.task_id(*position)).collect();
         for one in
             spec.tasks.iter_mut().filter(|one| one.former.is_some() && task_ids.contains(&one.name))
@@ -464,22 +456,6 @@ impl Engine {
         }
         self.touch(now, *number);
         Ok(commands)
-    }
-
-    /// The client that launches a job's tasks says what its result is.
-    pub fn report_exit_code(&mut self, framework: FrameworkId, exit_code: u32) {
-        let job = self.by_framework.get(&framework).and_then(|number| self.jobs.get_mut(number));
-        if let Some(job) = job.filter(|job| !job.is_finished()) {
-            job.header_mut().reported_exit_code = Some(exit_code);
-        }
-    }
-
-    /// Names the command of a job whose client launches its tasks.
-    pub fn report_command(&mut self, framework: FrameworkId, command: impl FnOnce() -> String) {
-        let job = self.by_framework.get(&framework).and_then(|number| self.jobs.get_mut(number));
-        if let Some(job) = job.filter(|job| job.summary().command.is_empty() && !job.has_spec()) {
-            job.header_mut().summary.command = command();
-        }
     }
 
     /// Forgets a finished job.

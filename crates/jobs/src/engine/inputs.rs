@@ -10,7 +10,7 @@ use crate::{
     job::{Dependency, Input, Job},
     limits::POLL_INTERVAL,
     results::{Gap, Manifest, Readiness, ResultState, TaskResult},
-    spec::{JobSpec, Kind},
+    spec::Kind,
     task::Outcome,
 };
 use headroom_allocator_core::{ids::TaskHandle, time::Time};
@@ -58,16 +58,6 @@ fn absent_output<'a>(source: &Job, manifest: &Manifest<'a>) -> Option<Gap<'a>> {
     Some(Gap::Output(result, output))
 }
 
-/// Has `dependencies` take the results of a job. `any_result` counts unless they already wait for it.
-fn add_source(dependencies: &mut Vec<Dependency>, source: Dependency) {
-    let mut same_job = dependencies.iter_mut().filter(|it| it.number == source.number).peekable();
-    let any_result = same_job.peek().map_or(source.any_result, |it| it.any_result);
-    match same_job.find(|dependency| dependency.waits_for_result()) {
-        Some(dependency) => dependency.takes_results = true,
-        None => dependencies.push(Dependency { any_result, ..source }),
-    }
-}
-
 impl Engine {
     /// The jobs whose results an unfinished one takes, each with one such job.
     pub(super) fn sources(&self) -> BTreeMap<u64, &Job> {
@@ -80,17 +70,6 @@ impl Engine {
         Err(JobError::ResultsNeeded { name: job.summary().name.clone(), by: consumer.number() })
     }
 
-    fn new_source(&self, number: u64) -> Dependency {
-        let source = self.jobs.get(&number);
-        Dependency {
-            number,
-            name: source.map(|it| it.summary().name.clone()).unwrap_or_default(),
-            framework: source.and_then(|it| it.header().frameworks.last().copied()),
-            takes_results: true,
-            ..Dependency::default()
-        }
-    }
-
     /// Joins what a job waits for with the jobs whose results it takes. `before`: the job, unless it is new.
     pub(super) fn with_sources(
         &self,
@@ -99,11 +78,11 @@ impl Engine {
         before: Option<&Job>,
     ) -> Vec<Dependency> {
         for &number in inputs_from {
-            let mut source = self.new_source(number);
+            let mut source = Dependency::on_results(number, self.jobs.get(&number));
             if let Some(known) = before.and_then(|job| job.source(number)) {
                 source.any_result = known.any_result;
             }
-            add_source(&mut dependencies, source);
+            source.add_to(&mut dependencies);
         }
         dependencies
     }
@@ -281,22 +260,5 @@ impl Engine {
             job.controller.next_results_check = now + POLL_INTERVAL;
         }
         Some(job.controller.next_results_check)
-    }
-
-    /// Registry format 8 named a job's sources in its specification.
-    pub(super) fn migrate_inputs(&mut self) {
-        let old = self.jobs.values().filter(|job| !job.spec().format_8_inputs_from.is_empty());
-        let join = |job: &Job| {
-            let waits_for = job.header().dependencies.clone();
-            (job.number(), self.with_sources(waits_for, &job.spec().format_8_inputs_from, None))
-        };
-        for (number, dependencies) in old.map(join).collect::<Vec<_>>() {
-            let Some(job) = self.jobs.get_mut(&number) else { continue };
-            job.header_mut().dependencies = dependencies;
-            job.set_spec(JobSpec {
-                format_8_inputs_from: Vec::new(),
-                ..JobSpec::clone(job.spec())
-            });
-        }
     }
 }

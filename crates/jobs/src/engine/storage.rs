@@ -1,25 +1,11 @@
-//! The engine's records in the registry. All values are JSON.
-//!
-//! | key | value |
-//! |---|---|
-//! | `job_counter/last` | the last number |
-//! | `job_counter/restored` | `true`, from the restore of a backup until the next leader has paused the jobs |
-//! | `job_counter/clock` | the clock of expiry |
-//! | `job/NUMBER` | the [`Header`] |
-//! | `job_spec/NUMBER-PART` | a string with a part of the [`JobSpec`]'s JSON |
-//! | `job_tasks/NUMBER-SEGMENT` | the progress of up to 128 tasks; missing while they only wait |
-//! | `job_attempts/NUMBER-SEGMENT` | up to 32 attempts |
-//! | `job_results/NUMBER-SEGMENT` | up to 16 results, by their numbers |
-//! | `job_lines/NUMBER-FIRST` | the rows from this one on |
+//! When the engine saves its [records](crate::records), and how a term begins with them.
 
 use super::Engine;
 use crate::{
-    attempt::Attempt,
     context::Now,
     expiry::ExpiryClock,
-    job::{Header, Job, Unsaved},
-    results::TaskResult,
-    spec::JobSpec,
+    job::{Header, Job},
+    records::{COUNTER, json, parts, read_jobs, save, value_of},
 };
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect},
@@ -27,17 +13,8 @@ use headroom_allocator_core::{
     machine::State,
     record::{NotRestored, Record},
 };
-use serde::{Serialize, de::DeserializeOwned};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    error::Error,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Bytes of lines in one record. JSON can make six of one, and a line can add its own length.
-const LINES_PART_BYTES: usize = 24 << 10;
-/// Bytes of a specification in one record. Quoting it can make two of one.
-const SPEC_PART_BYTES: usize = 96 << 10;
-const COUNTER: &str = "job_counter/last";
 const CLOCK: &str = "job_counter/clock";
 const CLOCK_SAVE_INTERVAL_MS: u64 = 600_000;
 const RESTORED: &str = "job_counter/restored";
@@ -74,116 +51,6 @@ impl Storage {
         save(&mut job, &mut self.removals);
         self.removals.push(Record::Job(format!("job/{}", job.number()), None));
     }
-}
-
-/// What an earlier release has stored in another format, converted.
-#[derive(Debug, Default)]
-pub struct Earlier {
-    /// A finished job is saved in the present format only when it changes.
-    pub jobs: Vec<Job>,
-    /// By job and segment.
-    pub attempts: BTreeMap<(u64, usize), Vec<Attempt>>,
-}
-
-/// Whether a record of a job or of its attempts is one of registry format 6.
-#[must_use]
-pub fn is_earlier_format(json: &str) -> bool {
-    json.starts_with('"')
-}
-
-fn json(value: &impl Serialize) -> String {
-    // Nothing here has a key that JSON cannot write.
-    serde_json::to_string(value).unwrap_or_default()
-}
-
-/// The lines of each record, by the position of the first.
-fn line_parts(lines: &[String]) -> BTreeMap<usize, &[String]> {
-    let (mut parts, mut first) = (BTreeMap::new(), 0);
-    while first < lines.len() {
-        let mut bytes = 0;
-        let has_space = |line: &&String| {
-            bytes += line.len() + 1;
-            bytes - line.len() <= LINES_PART_BYTES
-        };
-        let count = lines[first..].iter().take_while(has_space).count();
-        parts.insert(first, &lines[first..first + count]);
-        first += count;
-    }
-    parts
-}
-
-fn save(job: &mut Job, records: &mut Vec<Record>) {
-    let number = job.number();
-    let mut put = |kind: &str, part: usize, value: Option<String>| {
-        records.push(Record::Job(format!("job_{kind}/{number}-{part}"), value.map(Into::into)));
-    };
-    if std::mem::take(&mut job.unsaved.spec) {
-        let text = if job.has_spec() { json(&**job.spec()) } else { String::new() };
-        let (mut rest, mut parts) = (text.as_str(), 0);
-        while !rest.is_empty() {
-            let (part, later) = rest.split_at(rest.floor_char_boundary(SPEC_PART_BYTES));
-            put("spec", parts, Some(json(&part)));
-            rest = later;
-            parts += 1;
-        }
-        (parts..std::mem::replace(&mut job.unsaved.spec_parts, parts))
-            .for_each(|part| put("spec", part, None));
-    }
-    if let Some(former) = job.unsaved.former_rows.take() {
-        line_parts(&former).into_keys().for_each(|first| put("lines", first, None));
-        line_parts(job.rows())
-            .into_iter()
-            .for_each(|(first, lines)| put("lines", first, Some(json(&lines))));
-    }
-    for segment in std::mem::take(&mut job.tasks.unsaved) {
-        put("tasks", segment, job.tasks.segment(segment).as_ref().map(json));
-    }
-    for segment in std::mem::take(&mut job.attempts.unsaved) {
-        put(
-            "attempts",
-            segment,
-            Some(job.attempts.segment(segment)).filter(|it| !it.is_empty()).as_ref().map(json),
-        );
-    }
-    for segment in std::mem::take(&mut job.results.unsaved) {
-        let results = job.results.segment(segment);
-        put("results", segment, (!results.is_empty()).then(|| json(&results)));
-    }
-    if std::mem::take(&mut job.unsaved.header) {
-        records.push(Record::Job(format!("job/{number}"), Some(json(job.header()).into())));
-    }
-}
-
-/// The records of one kind, by job and part.
-fn parts<'a>(records: &'a [Record], kind: &str) -> BTreeMap<(u64, usize), &'a str> {
-    let part = |record: &'a Record| {
-        let Record::Job(key, Some(json)) = record else { return None };
-        let name = key.strip_prefix(kind)?.strip_prefix('/')?;
-        let (number, part) = name.split_once('-').unwrap_or((name, "0"));
-        Some(((number.parse().ok()?, part.parse().ok()?), &**json))
-    };
-    records.iter().filter_map(part).collect()
-}
-
-fn value_of<T: DeserializeOwned>(records: &[Record], wanted: &str) -> Option<T> {
-    records.iter().find_map(|record| match record {
-        Record::Job(key, Some(json)) if key == wanted => serde_json::from_str(json).ok(),
-        _ => None,
-    })
-}
-
-/// Reads each record of one kind.
-fn read_each(
-    records: &[Record],
-    kind: &str,
-    mut read: impl FnMut((u64, usize), &str) -> Result<(), Box<dyn Error>>,
-) -> Result<(), NotRestored> {
-    parts(records, kind).into_iter().try_for_each(|(key, json)| {
-        read(key, json).map_err(|error| NotRestored {
-            key: format!("{kind}/{}", key.0),
-            problem: error.to_string(),
-        })
-    })
 }
 
 impl Engine {
@@ -236,72 +103,22 @@ impl Engine {
         now: Now,
         state: &State,
         records: &[Record],
-        earlier: Earlier,
     ) -> Result<(), NotRestored> {
-        let Earlier { jobs, mut attempts } = earlier;
-        let mut jobs: BTreeMap<_, _> = jobs.into_iter().map(|job| (job.number(), job)).collect();
-        let mut specs = BTreeMap::<u64, (String, usize)>::new();
-        read_each(records, "job_spec", |(number, _), json| {
-            let (text, parts) = specs.entry(number).or_default();
-            text.push_str(&serde_json::from_str::<String>(json)?);
-            *parts += 1;
-            Ok(())
-        })?;
-        read_each(records, "job", |(number, _), json| {
-            if !is_earlier_format(json) {
-                let (text, spec_parts) =
-                    specs.remove(&number).unwrap_or_else(|| ("{}".to_owned(), 0));
-                let mut job = Job::new(
-                    serde_json::from_str::<Header>(json)?,
-                    serde_json::from_str::<JobSpec>(&text)?,
-                );
-                job.unsaved = Unsaved { spec_parts, ..Unsaved::default() };
-                jobs.insert(number, job);
-            }
-            Ok(())
-        })?;
-        read_each(records, "job_tasks", |(number, _), json| {
-            let job = jobs.get_mut(&number).ok_or("its job has no record")?;
-            Ok(job.tasks.restore(serde_json::from_str(json)?).ok_or("its job has no such tasks")?)
-        })?;
-        read_each(records, "job_attempts", |key @ (number, segment), json| {
-            let mut segment_attempts: Vec<Attempt> =
-                attempts.remove(&key).map_or_else(|| serde_json::from_str(json), Ok)?;
-            let job = jobs.get_mut(&number).ok_or("its job has no record")?;
-            job.migrate_verdicts(&mut segment_attempts);
-            job.attempts.restore(segment, segment_attempts);
-            Ok(())
-        })?;
-        read_each(records, "job_results", |(number, _), json| {
-            let job = jobs.get_mut(&number).ok_or("its job has no record")?;
-            for (number, result) in serde_json::from_str::<BTreeMap<usize, TaskResult>>(json)? {
-                job.results.insert(number, result);
-            }
-            Ok(())
-        })?;
+        let jobs = read_jobs(records)?;
         self.restore_clock(now, records, &jobs);
-        let mut lines = BTreeMap::<u64, Vec<String>>::new();
-        read_each(records, "job_lines", |(number, _), json| {
-            lines.entry(number).or_default().extend(serde_json::from_str::<Vec<String>>(json)?);
-            Ok(())
-        })?;
         let counter = Self::last_number(records);
         self.last_number = jobs.keys().copied().chain(counter).max().unwrap_or_default();
         let is_backup =
             records.iter().any(|it| matches!(it, Record::Job(key, Some(_)) if key == RESTORED));
         self.storage.removals.extend(is_backup.then(|| Record::Job(RESTORED.to_owned(), None)));
-        for (number, mut job) in jobs {
+        for mut job in jobs.into_values() {
             // It may have finished, or have been cancelled, since the backup.
             if is_backup && job.is_live() && job.has_spec() {
                 job.header_mut().is_paused = true;
                 job.header_mut().is_from_backup = true;
             }
-            job.migrate_verdict_of_result();
-            job.set_rows(lines.remove(&number).unwrap_or_default().into());
-            job.unsaved.former_rows = None;
             self.restore_job(now, state, job);
         }
-        self.migrate_inputs();
         self.retention.has_grown = true;
         Ok(())
     }
@@ -344,7 +161,6 @@ impl Engine {
         job.framework =
             header.frameworks.last().copied().filter(|id| state.frameworks.contains_key(id));
         let finished_ms = job.result().map(|result| result.finished_ms);
-        job.migrate_results(self.limits.store_retention_ms);
         self.uploads.restore(&self.retention.clock, &mut job);
         self.jobs.insert(number, job);
         if let Some(finished_ms) = finished_ms {

@@ -3,10 +3,10 @@
 use super::Engine;
 use crate::{
     attempt::Attempt,
-    checkpoint::Checkpoints,
     context::{FileProblem, Now},
     error::JobError,
     job::Job,
+    migrate,
     results::{OutputResult, ResultState, TaskResult},
     stored::{Archive, StoredOutput},
 };
@@ -42,31 +42,17 @@ impl MissingFiles {
         archive.set_missing(self.ids.contains(&archive.id), self.may_return);
     }
 
-    /// Under registry format 8 the store deleted files at their expiry, which the records did not say. Those are not
-    /// lost, and neither is output whose time is over. Returns whether there were any.
-    fn note_expired(&self, job: &mut Job, wall_ms: u64, retention_ms: u64) -> bool {
-        let results = job.results.numbers_where(|it| {
-            it.sequence == 0 && it.until_ms <= wall_ms && it.archives().any(|it| self.concerns(it))
-        });
+    /// Output whose time is over is not lost. Returns whether there was any.
+    fn note_expired_output(&self, job: &mut Job, wall_ms: u64) -> bool {
         let outputs = job.attempts.numbered().filter(|(_, it)| {
             it.stored.until_ms <= wall_ms
                 && it.stored.output_id().is_some_and(|id| self.ids.contains(id))
         });
         let outputs: Vec<_> = outputs.map(|(number, _)| number).collect();
-        let is_old = job.header().kept_since_ms == 0
-            && job.result().is_some_and(|it| it.finished_ms + retention_ms <= wall_ms);
-        let tasks = if is_old { self.tasks_with_checkpoint(job) } else { Vec::new() };
-        for number in &results {
-            job.results.update(*number, TaskResult::expire);
-            job.results.losses += 1;
-        }
         for number in &outputs {
             job.attempts.update_stored(*number, |stored| stored.output = StoredOutput::Gone);
         }
-        for position in &tasks {
-            job.update_checkpoints(*position, Checkpoints::expire);
-        }
-        results.len() + outputs.len() + tasks.len() > 0
+        !outputs.is_empty()
     }
 
     fn tasks_with_checkpoint(&self, job: &Job) -> Vec<usize> {
@@ -160,7 +146,9 @@ impl Engine {
         }
         let mut changed = Vec::new();
         for job in self.jobs.values_mut() {
-            if missing.note_expired(job, now.unix_ms, self.limits.store_retention_ms)
+            let is_missing = |archive: &Archive| missing.concerns(archive);
+            if migrate::expire_missing(job, is_missing, now.unix_ms, self.limits.store_retention_ms)
+                | missing.note_expired_output(job, now.unix_ms)
                 | missing.mark_results(job, now)
                 | missing.mark_checkpoints(job)
             {

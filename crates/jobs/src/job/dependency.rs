@@ -49,7 +49,7 @@ pub struct Dependency {
 pub struct Input {
     /// That job's [`super::Header::sequence`] when it had finished.
     pub sequence: u64,
-    /// When that was. A restored job finishes again with the same sequence. 0: under registry format 8.
+    /// When that was. A restored job finishes again with the same sequence. 0: it is unknown.
     pub finished_ms: u64,
     /// How many of its tasks had succeeded.
     pub tasks: usize,
@@ -60,8 +60,29 @@ pub struct Input {
 }
 
 impl Dependency {
+    /// One that takes the results of the job with this number. `source` is that job, unless it was deleted.
+    pub(crate) fn on_results(number: u64, source: Option<&Job>) -> Self {
+        Self {
+            number,
+            name: source.map(|it| it.summary().name.clone()).unwrap_or_default(),
+            framework: source.and_then(|it| it.header().frameworks.last().copied()),
+            takes_results: true,
+            ..Self::default()
+        }
+    }
+
+    /// Has `dependencies` take the results of this one's job. `any_result` counts unless they already wait for it.
+    pub(crate) fn add_to(self, dependencies: &mut Vec<Self>) {
+        let mut same_job = dependencies.iter_mut().filter(|it| it.number == self.number).peekable();
+        let any_result = same_job.peek().map_or(self.any_result, |it| it.any_result);
+        match same_job.find(|dependency| dependency.waits_for_result()) {
+            Some(dependency) => dependency.takes_results = true,
+            None => dependencies.push(Self { any_result, ..self }),
+        }
+    }
+
     /// Whether it waits for the whole job to succeed or to finish, and for nothing else.
-    pub(crate) const fn waits_for_result(&self) -> bool {
+    const fn waits_for_result(&self) -> bool {
         self.index.is_none() && !self.same_index && !self.or_started && !self.except_success
     }
 }

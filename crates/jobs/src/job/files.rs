@@ -7,12 +7,10 @@ use crate::{
     context::{Event, FileProblem},
     results::{Manifest, ResultState, TaskResult},
     spec::{JobSpec, Kind},
-    stored::Format8Results,
     task::Outcome,
 };
 use headroom_allocator_core::{
     ids::{AgentId, FrameworkId, TaskHandle},
-    tasks::TaskState,
     time::Time,
 };
 use std::{
@@ -170,49 +168,5 @@ impl Job {
         if self.results.count() > 0 && !self.is_recurring() {
             self.results.mark_replaced(&self.spec.task_id(position), self.header.sequence);
         }
-    }
-
-    /// Up to registry format 8, only attempts named results. Up to format 7, results stayed on their nodes.
-    pub(crate) fn migrate_results(&mut self, retention_ms: u64) {
-        if self.header.has_result_records {
-            return;
-        }
-        self.header_mut().has_result_records = true;
-        if self.summary().outputs.is_empty() {
-            return;
-        }
-        let attempts = self.attempts.newest_first().rev();
-        let results: Vec<_> = attempts.filter_map(|it| self.migrated(it, retention_ms)).collect();
-        for result in results {
-            self.results.add(result);
-        }
-    }
-
-    fn migrated(&self, attempt: &Attempt, retention_ms: u64) -> Option<TaskResult> {
-        let outputs = &self.summary().outputs;
-        let until_ms = match attempt.stored.until_ms {
-            0 => attempt.finished_ms + retention_ms,
-            until_ms => until_ms,
-        };
-        let mut result = TaskResult::due(attempt, outputs, until_ms)?;
-        match attempt.stored.format_8_results.as_deref() {
-            None if attempt.state != TaskState::Finished => return None,
-            None => {}
-            Some(Format8Results::Due(problem)) => result.problem.clone_from(problem),
-            Some(Format8Results::Refused(problem)) => result.give_up(ResultState::Refused, problem),
-            Some(Format8Results::In(archives)) => {
-                for path in outputs {
-                    result.set_uploaded(path, archives.iter().find(|it| it.path == *path));
-                }
-            }
-        }
-        let has_succeeded = match self.spec.position(&attempt.task_id) {
-            Some(position) => self.tasks.get(position).outcome() == Some(Outcome::Succeeded),
-            None => self.attempts.last_of(&attempt.task_id)?.state == TaskState::Finished,
-        };
-        if !has_succeeded && !self.is_recurring() {
-            result.replaced_in = Some(0);
-        }
-        Some(result)
     }
 }

@@ -27,8 +27,6 @@ pub struct Summary {
     /// Those of `outputs` that a task need not write.
     #[serde(skip_serializing_if = "is_default")]
     pub optional_outputs: Vec<String>,
-    /// The URIs of the files that its client launches tasks with.
-    pub inputs: Vec<String>,
     /// A submission that is repeated with the same one gets the same job. 0: none.
     pub request_id: u64,
     /// The job whose token has submitted it.
@@ -79,7 +77,6 @@ pub struct Header {
     /// The operator who has paused it so that its owner cannot resume it. It outlasts a retry.
     #[serde(skip_serializing_if = "is_default")]
     pub held_by: Option<String>,
-    #[serde(alias = "waits_for")]
     pub dependencies: Vec<Dependency>,
     /// Older launches ran by another specification or before a retry. They count only for tasks that name them.
     pub min_handle: u64,
@@ -95,10 +92,9 @@ pub struct Header {
     pub gang_restarts: u32,
     /// Not for an array of gangs.
     pub is_gang_launched: bool,
-    /// The registry reads this, because allocators up to its format 10 would take the job for one gang.
+    /// This and the next field outlast the specification.
     #[serde(skip_serializing_if = "is_default")]
     pub is_gang_array: bool,
-    /// The registry reads this too.
     #[serde(skip_serializing_if = "is_default")]
     pub is_pool: bool,
     /// Of a pool: none of its later tasks has ever started.
@@ -132,6 +128,4 @@ pub struct Header {
     /// No result expires before this time, which follows from that.
     #[serde(skip_serializing_if = "is_default")]
     pub results_until_ms: u64,
-    /// False up to registry format 8.
-    pub has_result_records: bool,
 }

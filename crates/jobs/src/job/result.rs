@@ -132,7 +132,7 @@ impl Job {
         (counts, culprit(Outcome::Failed).or_else(|| culprit(Outcome::Cancelled)))
     }
 
-    /// For a job whose client launches its tasks.
+    /// For a job whose specification is lost.
     fn of_attempts(&self) -> (Counts, Option<&Attempt>) {
         let last: Vec<_> =
             self.attempts.task_ids().filter_map(|id| self.attempts.last_of(id)).collect();

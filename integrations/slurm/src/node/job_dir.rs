@@ -44,11 +44,8 @@ pub(crate) struct Allocation {
     pub(super) number: u64,
     pub(super) index: Option<u32>,
     pub(super) node: String,
-    /// The names of all its nodes, and the position of this one among them. A runner of an earlier release writes
-    /// neither.
-    #[serde(default)]
+    /// The names of all its nodes, and the position of this one among them.
     pub(crate) nodes: Vec<String>,
-    #[serde(default)]
     pub(super) position: usize,
     /// Where the runners of these nodes listen. Empty: it has one node.
     #[serde(default)]

@@ -8,7 +8,7 @@ use super::{
 use headroom_allocator_core::{
     access::Closing,
     epoch::Epoch,
-    record::{Record, Version},
+    record::{FORMAT, Record},
 };
 use headroom_zookeeper::{
     Failure, election,
@@ -62,8 +62,7 @@ async fn campaign(wire: Wire) -> Result<Done, Trouble> {
 
 async fn take_over(line: Line, part_bytes: usize) -> Result<Done, Trouble> {
     let planted = line.wire.planted;
-    let Version { format, needs } = Version::OWN;
-    let mut registry = Registry::new(line, (format, needs), part_bytes);
+    let mut registry = Registry::new(line, FORMAT, part_bytes);
     registry.open().await?;
     let content = registry.load().await?;
     let records = content.records.iter().map(|(key, value)| Record::read(key, value));
@@ -90,9 +89,8 @@ async fn commit(
 /// What a record demands of the next leader, if it is about that.
 fn demand(record: &Record) -> Option<Demand> {
     let Record::Closing(closing, cluster) = record else { return None };
-    let Version { format, needs } = Version::OWN.with(std::slice::from_ref(record));
     let key = (*closing == Closing::Closed).then(|| cluster.clone());
-    Some(Demand { format: (format, needs), key })
+    Some(Demand { key })
 }
 
 fn poll<T>(work: &mut Work<T>) -> Poll<T> {

@@ -145,7 +145,6 @@ fn calls_survive_the_loss_of_their_queue_and_only_their_owner_reads_them() {
         "/usr/local/src/client/venv/bin/python -c 'import headroom_cluster as h; h.attach(1)'";
     cluster.laptop.shell("bob").fails(attach, "the calls of slow are ann's");
     cluster.operator().fails("headroom job retry 1", "Python executor");
-    cluster.operator().out("headroom registry save copy.jsonl; grep '\"needs\":12' copy.jsonl");
     cluster.kill_allocator();
     // Another leader would not have it.
     cluster.operator().out("rm /srv/state/calls/1-*");

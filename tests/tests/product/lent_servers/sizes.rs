@@ -159,26 +159,6 @@ fn an_idle_request_is_lent_again_and_wins_when_it_is_needed() {
 }
 
 #[test]
-#[ignore = "cargo xtask test upgrade"]
-fn earlier_agent_keeps_the_starting_size_as_the_limit() {
-    const BINARY: &str = "/usr/local/sbin/headroom";
-    let earlier = std::env::var_os("HEADROOM_EARLIER_PROGRAM").expect("the suite sets it");
-    let installed = [(std::path::Path::new(&earlier), BINARY)];
-    let mut cluster = ReferenceCluster::without_nodes(&installed).expect("this test needs root");
-    cluster.join(0, "");
-    for machine in [&cluster.allocator, &cluster.laptop] {
-        machine.shell("root").out(&format!("umount --lazy {BINARY}"));
-    }
-    cluster.start_allocator();
-    let ann = user_with_program(&cluster);
-    ann.out("headroom run --array 1-8 --wait -n small ./grow 50 2");
-    ann.out("headroom why small | grep 'older than 0.12'");
-    ann.out("headroom run --queue --wait -n large --retries 2 ./grow 200 0");
-    let [second, first] = &attempts(ann, "large")[..] else { panic!("not two attempts") };
-    assert!(first["state"] == "failed" && second["memory_mib"] == 256.0, "{first} {second}");
-}
-
-#[test]
 fn a_jvm_without_a_size_gets_a_heap_by_its_node() {
     needs!(Java);
     let Some(cluster) = with_one_node("", "") else { return };

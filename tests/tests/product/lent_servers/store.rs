@@ -6,7 +6,6 @@ mod open_databases;
 mod ownership;
 mod requests;
 mod space;
-mod upgrade;
 
 use super::with_one_node;
 use headroom_test_support::needs;

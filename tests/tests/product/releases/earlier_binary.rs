@@ -7,7 +7,7 @@ use headroom_tests::{
 use std::{collections::BTreeSet, ffi::OsStr, fs, process::Command, thread, time::Duration};
 
 /// That release's `headroom`.
-pub(super) const EARLIER: &str = "HEADROOM_EARLIER_PROGRAM";
+const EARLIER: &str = "HEADROOM_EARLIER_PROGRAM";
 const SMALL: &str = "--cpus 0.01 --memory 32MiB";
 
 fn earlier<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Command {
@@ -48,7 +48,7 @@ fn jobs_run_on_through_an_interrupted_migration() {
     let allocator = Daemon::start(earlier(allocator_arguments(&cluster)), &dir.join("earlier.log"));
     let _ = logged_address(&allocator, "listening address=");
     let agent = cluster.agent_command(&settings, "agent", cluster.workspace.cgroups.parent());
-    let agent = earlier([OsStr::new("agent")].into_iter().chain(agent.get_args()));
+    let agent = earlier(agent.get_args());
     let agent = Daemon::start(agent, &dir.join("earlier-agent.log"));
     cluster.wait_until_connected();
 
@@ -138,7 +138,7 @@ fn jobs_run_on_through_an_interrupted_migration() {
     // The way back is refused, and changes nothing.
     cluster.kill_allocator();
     let mut refused = Daemon::start(earlier(allocator_arguments(&cluster)), &dir.join("back.log"));
-    assert!(refused.wait() != 0 && refused.log().contains("format 9"), "{}", refused.log());
+    assert!(refused.wait() != 0 && refused.log().contains("format 14"), "{}", refused.log());
     cluster.start_allocator(&settings);
     cluster.expect_success(&["wait", "sweep"]);
 }

@@ -13,11 +13,7 @@ const COMMANDS: [(&[&str], &str, &[&str]); 6] = [
         &["agent_id", "hostname", "roles", "fixed", "volume", "resources"],
     ),
     (&["agents"], "agents", &["agent_id", "hostname", "standing", "drain"]),
-    (
-        &["maintenance"],
-        "machines",
-        &["hostname", "ip", "state", "start_ns", "start_unix_ms", "duration_ns", "duration_ms"],
-    ),
+    (&["maintenance"], "machines", &["hostname", "ip", "state", "start_unix_ms", "duration_ms"]),
     (&["frameworks"], "frameworks", &["framework_id", "name", "role"]),
 ];
 /// What an update says of a task, whatever the agent's address.

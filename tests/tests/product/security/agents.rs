@@ -99,7 +99,7 @@ fn run(world: &World, state: &Path, cgroups: &str, words: &str) -> Answer {
 }
 
 fn run_at(world: &World, address: &str, state: &Path, cgroups: &str, words: &str) -> Answer {
-    let mut command = program("headroom-agent");
+    let mut command = program("headroom agent");
     command.args(["--allocator", address, "--cgroup-parent", cgroups, "--listen", ""]);
     command.arg("--state-dir").arg(state).args(["--hostname", "elsewhere"]);
     let log = state.with_extension("log");
@@ -128,7 +128,7 @@ pub(crate) fn meet_a_false_leader(world: &World) -> Vec<(&'static str, &'static 
     let own = fs::read_to_string(&membership).expect("a membership");
     fs::write(&membership, own.replace(world.cluster.address(), place)).expect("written");
     let answers = world.elsewhere(|| {
-        let mut allocator = program("headroom-allocator");
+        let mut allocator = program("headroom allocator");
         allocator.args(["--open", "--listen", place]);
         allocator.arg("--state-dir").arg(workspace.path().join("false"));
         let log = workspace.path().join("false.log");

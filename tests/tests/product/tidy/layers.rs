@@ -82,17 +82,18 @@ const AGENT_LAYERS: [&[&str]; 8] = [
     &["cgroup"],
     &["measure", "sandbox"],
     &["runtime", "guard"],
-    &["tasks", "meter"],
+    &["tasks", "meter", "migrate"],
     &["link", "http"],
     &["daemon", "config", "lib"],
 ];
 
 /// The allocator's, likewise.
-const ALLOCATOR_LAYERS: [&[&str]; 9] = [
+const ALLOCATOR_LAYERS: [&[&str]; 10] = [
     &["config", "log"],
     &["convert"],
-    &["state"],
     &["jobs"],
+    &["migrate"],
+    &["state"],
     &["driver"],
     &["access"],
     &["api"],

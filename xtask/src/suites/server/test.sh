@@ -28,7 +28,7 @@ upgrade_from_earlier_release() {
     local before
     before=$(pid_of '900[12]')
 
-    step 'the upgrade adopts them, and the allocator gets its own user'
+    step 'the upgrade adopts them'
     install new.deb
     contains "$(< /etc/headroom/agent.toml)" 'cpus = 16'
     eventually is_connected

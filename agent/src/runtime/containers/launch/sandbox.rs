@@ -130,7 +130,7 @@ fn ids_of(spec: &ContainerSpec) -> Option<(Uid, Gid)> {
 }
 
 /// Replaces `runs/latest` by a link to this run, in one step.
-pub(in crate::runtime::containers) fn point_latest(runs: &Path, run: &str) -> io::Result<()> {
+pub(super) fn point_latest(runs: &Path, run: &str) -> io::Result<()> {
     if symlink(run, runs.join(LATEST)).is_ok() {
         return Ok(());
     }

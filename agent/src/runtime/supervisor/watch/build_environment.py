@@ -51,7 +51,7 @@ class BuildError(Exception):
 def read_text(path: Path) -> str:
     # PowerShell redirects `pip freeze` as UTF-16.
     data = path.read_bytes()
-    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    text = data.decode(json.detect_encoding(data), "replace")
     # As uv does it. The sandbox is another one for each task.
     variables = {**os.environ, "PROJECT_ROOT": ".", "PWD": "."}
     return re.sub(r"\$\{(\w+)\}", lambda found: variables.get(found[1], found[0]), text).replace("file:///./", "./")

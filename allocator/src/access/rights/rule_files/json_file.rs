@@ -75,17 +75,6 @@ fn text(path: &Path) -> Result<String, FileProblem> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(FileProblem::TooLarge(path.to_owned()));
     }
-    decode(&bytes).ok_or_else(|| FileProblem::NoText(path.to_owned()))
-}
-
-fn decode(bytes: &[u8]) -> Option<String> {
-    let units = |from: fn([u8; 2]) -> u16| {
-        let units = bytes.get(2..)?.chunks_exact(2).map(|pair| from([pair[0], pair[1]]));
-        String::from_utf16(&units.collect::<Vec<_>>()).ok()
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => units(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => units(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => String::from_utf8(text.to_vec()).ok(),
-    }
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed { Err(FileProblem::NoText(path.to_owned())) } else { Ok(text.into_owned()) }
 }

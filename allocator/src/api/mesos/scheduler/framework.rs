@@ -71,7 +71,6 @@ pub(super) fn framework_in(
         constraints: constraints.collect::<Result<_, String>>()?,
         minimums: minimums.collect::<Result<_, String>>()?,
         payload: info.encode_to_vec(),
-        job: Vec::new(),
         is_job: false,
         hands_over: false,
         roles,

@@ -2,10 +2,7 @@
 
 use super::Values;
 use crate::state::registry::lock::PRIVATE;
-use headroom_allocator_core::{
-    epoch::Epoch,
-    record::{FORMAT, Version},
-};
+use headroom_allocator_core::{epoch::Epoch, record::FORMAT};
 use headroom_server::ownership::open_flags;
 use redb::{
     Builder, Database, ReadableDatabase, ReadableTable, TableDefinition, TableError,
@@ -29,20 +26,25 @@ const SPARE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("spare");
 const SPARE_BYTES: usize = 1 << 20;
 
 /// What the file says of itself.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Meta {
-    /// The newest one; none: none has begun.
+    /// The newest epoch, if one has begun.
     pub(super) epoch: Option<Epoch>,
     /// Commits that it has seen.
     pub(super) commits: u64,
-    pub(super) version: Version,
+    pub(super) format: u64,
 }
 
+impl Default for Meta {
+    fn default() -> Self {
+        Self { epoch: None, commits: 0, format: FORMAT }
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Found {
     pub(super) meta: Meta,
     pub(super) values: Values,
-    /// The format before this allocator writes to it.
-    pub(super) format: u64,
 }
 
 fn builder() -> Builder {
@@ -55,7 +57,7 @@ fn builder() -> Builder {
 pub(super) fn open(path: &Path) -> Result<Database, redb::Error> {
     let flags = path.parent().map_or(0, open_flags);
     let file = File::options().read(true).write(true).custom_flags(flags).open(path)?;
-    // Those of earlier releases were open. Where this is not the owner, it stays as it is.
+    // A copy may be open to others. Only the file's owner can change that.
     let _ = file.set_permissions(Permissions::from_mode(PRIVATE));
     // redb opens an existing file only by name.
     let checked = format!("/proc/self/fd/{}", file.as_raw_fd());
@@ -80,36 +82,29 @@ pub(super) fn create(path: &Path) -> Result<Database, redb::Error> {
     Ok(database)
 }
 
-/// Reads everything, or only the version if this allocator must not lead.
+/// Reads everything, or only the format if this allocator does not know it.
 pub(super) fn read(database: &Database) -> Result<Found, redb::Error> {
     let transaction = database.begin_read()?;
     let table = match transaction.open_table(META) {
         Ok(table) => table,
-        // Made by a former allocator on a disk that was full.
-        Err(TableError::TableDoesNotExist(_)) => {
-            let (meta, values) = Default::default();
-            return Ok(Found { meta, values, format: FORMAT });
-        }
+        Err(TableError::TableDoesNotExist(_)) => return Ok(Found::default()),
         Err(error) => return Err(error.into()),
     };
     let number = |key: &str| Ok::<_, redb::Error>(table.get(key)?.map(|value| value.value()));
     let format = number("format")?.unwrap_or(FORMAT);
-    let version = Version { format, needs: number("needs")?.unwrap_or(format) };
     let mut values = Values::new();
-    if version.needs > FORMAT {
-        return Ok(Found { meta: Meta { version, ..Meta::default() }, values, format });
+    if format > FORMAT {
+        return Ok(Found { meta: Meta { format, ..Meta::default() }, values });
     }
     let small = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-    // Absent in format 1, whose allocators never began above an epoch that they heard of.
     let complete_since = number("complete_since")?.map_or(1, small);
     let epoch = number("epoch")?.map(|number| Epoch { number: small(number), complete_since });
-    let version = version.max(Version::OWN);
-    let meta = Meta { epoch, commits: number("commits")?.unwrap_or(0), version };
+    let meta = Meta { epoch, commits: number("commits")?.unwrap_or(0), format };
     for entry in transaction.open_table(RECORDS)?.iter()? {
         let (key, value) = entry?;
         values.insert(key.value().to_owned(), value.value().to_vec());
     }
-    Ok(Found { meta, values, format })
+    Ok(Found { meta, values })
 }
 
 /// After a failed write: the file gets all of `values` and `changes`, and room for what comes next.
@@ -142,8 +137,8 @@ pub(super) fn write(
     }
     {
         let mut table = transaction.open_table(META)?;
-        table.insert("format", meta.version.format)?;
-        table.insert("needs", meta.version.needs)?;
+        table.retain(|_, _| false)?;
+        table.insert("format", meta.format)?;
         table.insert("commits", meta.commits)?;
         if let Some(epoch) = meta.epoch {
             table.insert("epoch", u64::from(epoch.number))?;

@@ -33,7 +33,6 @@ const WRITES: [usize; 2] = [1, 3];
 pub struct Rate {
     pub read_bytes_per_s: f64,
     pub write_bytes_per_s: f64,
-    #[serde(default)]
     pub read_iops: f64,
     #[serde(rename = "iops")]
     pub write_iops: f64,

@@ -1,6 +1,6 @@
 //! How records look in a registry: JSON that a person can read, amounts by the name of their kind.
 
-use super::{KnownAgent, Record};
+use super::Record;
 use crate::amounts::time::millis;
 use crate::model::{access::Revoked, secrets::SecretId};
 use crate::{
@@ -26,10 +26,6 @@ pub(super) struct StoredFramework {
     name: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     given_id: String,
-    /// In place of `roles`, in records of an allocator that knew of one role only.
-    #[serde(default, skip_serializing)]
-    role: Option<String>,
-    #[serde(default)]
     roles: Vec<String>,
     user: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -51,9 +47,6 @@ pub(super) struct StoredFramework {
     mesos: Vec<u8>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_job: bool,
-    /// Up to format 6: its job, encoded.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    job: Vec<u8>,
 }
 
 impl From<&FrameworkInfo> for StoredFramework {
@@ -61,7 +54,6 @@ impl From<&FrameworkInfo> for StoredFramework {
         Self {
             name: info.name.clone(),
             given_id: info.given_id.clone(),
-            role: None,
             roles: info.roles.clone(),
             user: info.user.clone(),
             principal: info.principal.clone(),
@@ -74,7 +66,6 @@ impl From<&FrameworkInfo> for StoredFramework {
             detached: info.detached,
             mesos: info.payload.clone(),
             is_job: info.is_job,
-            job: info.job.clone(),
         }
     }
 }
@@ -84,7 +75,7 @@ impl From<StoredFramework> for FrameworkInfo {
         Self {
             name: stored.name,
             given_id: stored.given_id,
-            roles: stored.role.into_iter().chain(stored.roles).collect(),
+            roles: stored.roles,
             user: stored.user,
             principal: stored.principal,
             parent_job: stored.parent_job,
@@ -98,24 +89,10 @@ impl From<StoredFramework> for FrameworkInfo {
                 ..Capabilities::default()
             },
             payload: stored.mesos,
-            is_job: stored.is_job || !stored.job.is_empty(),
-            job: stored.job,
+            is_job: stored.is_job,
             ..Self::default()
         }
     }
-}
-
-#[derive(Serialize, Deserialize)]
-struct StoredAgent {
-    hostname: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    instance: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    start: String,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    copies: Vec<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    lends_only: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -127,45 +104,21 @@ struct StoredRole {
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum StoredQuota {
-    Named {
-        guarantee: Amounts,
-        /// A kind without a limit is absent.
-        limit: Units,
-    },
-    /// Thousandths of CPUs, memory, disk and GPUs, as in format 1.
-    ByPosition { guarantee_milli: [u64; 4], limit_milli: [Option<u64>; 4] },
+struct StoredQuota {
+    guarantee: Amounts,
+    /// A kind without a limit is absent.
+    limit: Units,
 }
 
 impl From<Quota> for StoredQuota {
     fn from(Quota { guarantee, limit }: Quota) -> Self {
-        Self::Named { guarantee, limit: Units(limit_units(limit)) }
+        Self { guarantee, limit: Units(limit_units(limit)) }
     }
 }
 
-/// Kinds that format 1 lacks have the amount `otherwise`.
-fn by_position(milli: [u64; 4], otherwise: u64) -> Amounts {
-    Amounts(std::array::from_fn(|kind| milli.get(kind).copied().unwrap_or(otherwise)))
-}
-
-impl TryFrom<StoredQuota> for Quota {
-    type Error = String;
-
-    fn try_from(stored: StoredQuota) -> Result<Self, String> {
-        Ok(match stored {
-            StoredQuota::Named { guarantee, limit: Units(units) } => {
-                Self { guarantee, limit: limit(units).map_err(|error| error.to_string())? }
-            }
-            StoredQuota::ByPosition { guarantee_milli, limit_milli } => {
-                let limit_milli = limit_milli.map(|limit| limit.unwrap_or(u64::MAX));
-                Self {
-                    guarantee: by_position(guarantee_milli, 0),
-                    limit: by_position(limit_milli, u64::MAX),
-                }
-            }
-        })
-    }
+fn read_quota(value: &[u8]) -> Result<Quota, String> {
+    let StoredQuota { guarantee, limit: Units(units) } = of(value)?;
+    Ok(Quota { guarantee, limit: limit(units).map_err(|error| error.to_string())? })
 }
 
 #[derive(Serialize, Deserialize)]
@@ -328,10 +281,7 @@ impl From<StoredMaintenance> for Maintenance {
 pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
     match record {
         Record::Framework(_, info) => json(&StoredFramework::from(&**info)),
-        Record::Agent(_, known) => {
-            let KnownAgent { hostname, instance, start, copies, lends_only } = known.clone();
-            json(&StoredAgent { hostname, instance, start, copies, lends_only })
-        }
+        Record::Agent(_, known) => json(known),
         Record::Role { weight_milli, opportunistic, gpu_shares, .. } => json(&StoredRole {
             weight_milli: *weight_milli,
             opportunistic: *opportunistic,
@@ -347,7 +297,7 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         Record::Maintenance(_, maintenance) if !maintenance.windows().is_empty() => {
             json(&StoredMaintenance::from(maintenance))
         }
-        Record::LostAgent(_, known) => known.as_ref().and_then(write_lost),
+        Record::LostAgent(_, known) => json(known.as_ref()?),
         Record::Removed(ids) if !ids.is_empty() => json(ids),
         Record::Closing(..)
         | Record::Credential(..)
@@ -367,18 +317,6 @@ pub(super) fn write(record: &Record) -> Option<Vec<u8>> {
         | Record::Maintenance(..)
         | Record::Removed(_) => None,
     }
-}
-
-/// A lost node is stored as a string, which earlier releases only show as its name.
-const LEND_ONLY_SUFFIX: &str = " (lend-only)";
-
-fn write_lost(KnownAgent { hostname, lends_only, .. }: &KnownAgent) -> Option<Vec<u8>> {
-    json(&format!("{hostname}{}", if *lends_only { LEND_ONLY_SUFFIX } else { "" }))
-}
-
-fn read_lost(text: &str) -> KnownAgent {
-    let lender = text.strip_suffix(LEND_ONLY_SUFFIX);
-    KnownAgent { lends_only: lender.is_some(), ..lender.unwrap_or(text).into() }
 }
 
 /// The cluster's switch overrides the configuration, also if it is on.
@@ -406,17 +344,13 @@ fn json<T: Serialize>(value: &T) -> Option<Vec<u8>> {
     serde_json::to_vec(value).ok()
 }
 
-/// None: the kind is unknown.
-pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
+pub(super) fn read(key: &str, value: &[u8]) -> Result<Record, String> {
     let (kind, name) = key.split_once('/').ok_or("the key names no kind")?;
-    Ok(Some(match kind {
+    Ok(match kind {
         "framework" => Record::Framework(id(name)?, Box::new(of::<StoredFramework>(value)?.into())),
-        "agent" => {
-            let StoredAgent { hostname, instance, start, copies, lends_only } = of(value)?;
-            Record::Agent(id(name)?, KnownAgent { hostname, instance, start, copies, lends_only })
-        }
+        "agent" => Record::Agent(id(name)?, of(value)?),
         "reservations" => Record::Reservations(id(name)?, of(value)?),
-        "lost_agent" => Record::LostAgent(id(name)?, Some(read_lost(&of::<String>(value)?))),
+        "lost_agent" => Record::LostAgent(id(name)?, Some(of(value)?)),
         "removing" => Record::Removing(id(name)?, of(value)?),
         "standing" => Record::Standing(id(name)?, of::<StoredStanding>(value)?.into()),
         "lending" => Record::Lending(lending_scope(name)?, of::<StoredLending>(value)?.mode),
@@ -446,18 +380,14 @@ pub(super) fn read(key: &str, value: &[u8]) -> Result<Option<Record>, String> {
             let StoredRole { weight_milli, opportunistic, gpu_shares } = of(value)?;
             Record::Role { name: name.to_owned(), weight_milli, opportunistic, gpu_shares }
         }
-        "quota" => Record::Quota(name.to_owned(), of::<StoredQuota>(value)?.try_into()?),
+        "quota" => Record::Quota(name.to_owned(), read_quota(value)?),
         "limit" => read_limit(name, value)?,
-        _ => return read_job(kind, key, value),
-    }))
-}
-
-fn read_job(kind: &str, key: &str, value: &[u8]) -> Result<Option<Record>, String> {
-    if kind != "job" && !kind.starts_with("job_") {
-        return Ok(None);
-    }
-    let json = str::from_utf8(value).map_err(|error| error.to_string())?;
-    Ok(Some(Record::Job(key.to_owned(), Some(json.into()))))
+        _ if kind == "job" || kind.starts_with("job_") => {
+            let json = str::from_utf8(value).map_err(|error| error.to_string())?;
+            Record::Job(key.to_owned(), Some(json.into()))
+        }
+        _ => return Err("it is no kind of record".to_owned()),
+    })
 }
 
 fn lending_scope(name: &str) -> Result<LendingScope, String> {
@@ -550,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn quotas_are_stored_by_name_and_read_by_position_too() {
+    fn quotas_are_stored_by_name() {
         let limit = Amounts::of(4_500, u64::MAX).with_gpus(u64::MAX);
         let quota = Quota { guarantee: Amounts::of(1_001, 2_000), limit };
         let record = Record::Quota("a/b".to_owned(), quota);
@@ -560,23 +490,17 @@ mod tests {
             text,
             r#"{"guarantee":{"cpus":1.001,"mem":2.0},"limit":{"cpus":4.5,"disk":0.0}}"#
         );
-        comes_back(record.clone());
-        let old =
-            br#"{"guarantee_milli":[1001,2000,0,0],"limit_milli":[4500,null,0,null]}"#.as_slice();
-        assert_eq!(Record::read("quota/a/b", old), Ok(record));
+        comes_back(record);
         let odd = br#"{"guarantee":{"cpus":1},"limit":{"tpus":4}}"#.as_slice();
         assert!(Record::read("quota/a", odd).is_err(), "an unknown kind is an error");
     }
 
     #[test]
-    fn a_framework_of_one_role_is_still_read_and_one_of_several_comes_back() {
-        let old = br#"{"name":"f","role":"web","user":"u","failover_timeout_ms":1000,
-            "accepts_revocable":true,"only_revocable":false}"#;
-        let Ok(Record::Framework(id, info)) = Record::read("framework/F1-7", old) else {
-            panic!("not read")
-        };
-        assert_eq!((&*info.roles, info.accepts_revocable), (&["web".to_owned()][..], true));
+    fn frameworks_and_lost_nodes_come_back() {
         let roles = vec!["web".to_owned(), "db/a".to_owned()];
-        comes_back(Record::Framework(id, Box::new(FrameworkInfo { roles, ..*info })));
+        let info = FrameworkInfo { roles, accepts_revocable: true, ..FrameworkInfo::default() };
+        comes_back(Record::Framework("F1-7".parse().expect("an ID"), Box::new(info)));
+        let lender = super::super::KnownAgent { lends_only: true, .."n1".into() };
+        comes_back(Record::LostAgent(AgentId::from_number(7), Some(lender)));
     }
 }

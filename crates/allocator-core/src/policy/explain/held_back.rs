@@ -8,7 +8,7 @@ use crate::{
         report::Usage,
         settings::Settings,
     },
-    policy::overcommit::{ceiling, forecast, owners_cpus_now},
+    policy::overcommit::{ceiling, forecast},
 };
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ impl Lender<'_> {
     fn used_by_owners(&self) -> Option<u64> {
         let agent = self.agent;
         match self.resource {
-            Resource::Cpus => owners_cpus_now(&agent.report),
+            Resource::Cpus => agent.report.owners_cpus_now_milli,
             Resource::Memory => Some(self.of(agent.usage())?.saturating_sub(self.part(agent.used))),
         }
     }

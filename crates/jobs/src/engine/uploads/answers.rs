@@ -150,8 +150,7 @@ mod tests {
 
     #[test]
     fn a_repeated_upload_takes_no_output_from_the_record() {
-        let before =
-            Stored { output: StoredOutput::In("tails".into()), until_ms: 9, ..Stored::default() };
+        let before = Stored { output: StoredOutput::In("tails".into()), until_ms: 9 };
         for answer in [Uploaded::Output(None), Uploaded::Refused("deleted".into())] {
             let mut stored = before.clone();
             note_output(&mut stored, answer, 10);

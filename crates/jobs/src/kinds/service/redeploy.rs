@@ -108,7 +108,7 @@ pub(crate) fn prepare(job: &Job, new: &mut JobSpec, options: &Options) -> Result
 
 fn way_back(job: &Job, position: usize, new: &TaskSpec) -> Option<Former> {
     let (old, task) = (job.spec().task(position), job.tasks.get(position));
-    // The specification of an earlier release would start on new, empty volumes.
+    // A specification that keeps no volumes would start on new, empty volumes.
     let loses_volumes = new.service.has_anonymous_volumes && !old.service.keeps_volumes;
     if new.service.healthy_within_ms.is_none() || loses_volumes || old.indices.is_some() {
         return None;

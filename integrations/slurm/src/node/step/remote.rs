@@ -24,8 +24,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
-/// An option of `srun` without effect. An earlier release refuses it; otherwise it would run the tasks outside their
-/// container.
+/// An option of `srun` without effect, which a node of 0.13 sends.
 pub(crate) const CONTAINER_FLAG: &str = "headroom-container";
 
 pub(super) async fn start(
@@ -36,9 +35,8 @@ pub(super) async fn start(
 ) -> io::Result<Connection> {
     let variables =
         env::vars_os().chain([(PART_VARIABLE.into(), serde_json::to_string(part)?.into())]);
-    let flag = part.container.as_ref().map(|_| Bytes::of(format!("--{CONTAINER_FLAG}")));
     let step = Message::Step {
-        arguments: flag.into_iter().chain(arguments.iter().map(Bytes::of)).collect(),
+        arguments: arguments.iter().map(Bytes::of).collect(),
         environment: variables.map(|(name, value)| (Bytes::of(name), Bytes::of(value))).collect(),
         directory: Bytes::of(directory),
     };

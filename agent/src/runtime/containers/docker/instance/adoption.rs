@@ -1,15 +1,14 @@
 //! Hands the anonymous volumes of a project's present containers to its instances. No data is moved.
 //!
-//! Docker Compose leaves such a volume behind. The supervisors of earlier releases delete it with their container,
-//! unless another container has it. So one that never starts holds it until the instance does.
+//! Docker deletes such a volume when it is told to remove the last container that has it. So a container that never
+//! starts holds it until the instance does.
 
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
 use headroom_proto::v1::FindProject;
 
+use super::Instance;
 use super::listing::{Listed, MountedVolume};
-use super::{Instance, PROJECT_LABEL};
-use crate::runtime::containers::docker::body::{FRAMEWORK_LABEL, TASK_LABEL};
 use crate::runtime::containers::docker::{Daemon, DockerError};
 
 /// Of a container that only holds the volume with this name.
@@ -18,17 +17,8 @@ const HOLDS_LABEL: &str = "headroom.holds";
 /// The instance that takes the place of a container, if it is to get its volumes.
 fn successor(wanted: &FindProject, container: &Listed) -> Option<Instance> {
     let project = &wanted.project;
-    let (service, number) = match container.compose_service(project) {
-        Some(service) => (service, container.compose_number().filter(|_| wanted.adopt)?),
-        None => {
-            let is_of_job = container.is_task()
-                && container.label(FRAMEWORK_LABEL) == wanted.adopt_of_framework_id;
-            let task = container.label(TASK_LABEL).strip_prefix(project)?.strip_prefix('-')?;
-            let is_older = is_of_job && !container.labels.contains_key(PROJECT_LABEL);
-            let (service, number) = task.rsplit_once('-').filter(|_| is_older)?;
-            (service, number.parse().ok()?)
-        }
-    };
+    let service = container.compose_service(project)?;
+    let number = container.compose_number().filter(|_| wanted.adopt)?;
     Some(Instance {
         project: project.clone(),
         service: service.to_owned(),
@@ -99,14 +89,13 @@ impl Daemon {
 
 #[cfg(test)]
 mod tests {
+    use super::super::PROJECT_LABEL;
     use super::*;
-    use crate::runtime::containers::docker::body::OWNER_LABEL;
 
     #[test]
-    fn only_containers_of_compose_and_of_the_job_s_earlier_release_have_a_successor() {
+    fn only_containers_of_compose_have_a_successor() {
         let found = |adopt, labels: &[(&str, &str)]| {
-            let (project, adopt_of_framework_id) = ("shop".into(), "f1".into());
-            let wanted = FindProject { project, adopt, adopt_of_framework_id, volumes: Vec::new() };
+            let wanted = FindProject { project: "shop".into(), adopt, volumes: Vec::new() };
             let labels = labels
                 .iter()
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
@@ -117,12 +106,8 @@ mod tests {
         let compose = ["project", "service", "container-number"]
             .map(|key| format!("com.docker.compose.{key}"));
         let compose = [(&*compose[0], "shop"), (&*compose[1], "my-db"), (&*compose[2], "2")];
-        let task = |framework| {
-            [(OWNER_LABEL, "/"), (FRAMEWORK_LABEL, framework), (TASK_LABEL, "shop-my-db-2")]
-        };
         let expected = Some(("my-db".to_owned(), 2));
-        assert_eq!((found(true, &compose), found(false, &compose)), (expected.clone(), None));
-        assert_eq!((found(false, &task("f1")), found(true, &task("f2"))), (expected, None));
-        assert_eq!(found(true, &[&task("f1")[..], &[(PROJECT_LABEL, "shop")]].concat()), None);
+        assert_eq!((found(true, &compose), found(false, &compose)), (expected, None));
+        assert_eq!(found(true, &[(PROJECT_LABEL, "shop")]), None);
     }
 }

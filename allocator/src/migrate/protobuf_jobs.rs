@@ -1,30 +1,28 @@
-//! Reads the jobs of registry formats up to 6. Those kept a job's specification and progress in one protobuf message:
+//! Converts the jobs of registry formats up to 6. Those kept a job's specification and progress in one protobuf message:
 //! in its framework's record while it was live, and from format 6 on in a record of its own afterwards.
-//!
-//! | what may fail | what follows |
-//! |---|---|
-//! | the allocator, before its first commit | nothing has changed, and the next one converts the same records |
-//! | the allocator, later | all live jobs were saved in that commit; an earlier release refuses to lead |
 
-use super::{
-    records::KINDS,
-    spec::{self, dependency_in},
+use super::{MigrationSettings, Values, cluster::Descriptions, damaged};
+use crate::{
+    convert::{Wrong, wrong},
+    jobs::{
+        records::KINDS,
+        spec::{self, dependency_in},
+    },
 };
-use crate::convert::{Wrong, wrong};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use flate2::read::GzDecoder;
 use headroom_allocator_core::{
     command::FrameworkInfo,
     ids::FrameworkId,
-    machine::State,
-    record::{NotRestored, Record},
+    record::{NotRestored, Record, Unreadable},
     tasks::TaskState,
 };
 use headroom_jobs::{
     attempt::{Attempt, Usage},
-    engine::{Earlier, Submission, is_earlier_format},
+    engine::Submission,
     job::{Counts, Header, Job, JobResult, Status, Summary},
     kinds::batch,
+    records::{COUNTER, save},
     spec::{Former, Kind},
     task::{Cron, Failures, Learned, Outcome, Phase, Stop, Task},
 };
@@ -33,7 +31,11 @@ use headroom_proto::{
     v1,
 };
 use prost::Message as _;
-use std::{collections::BTreeMap, error::Error, io::Read as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    io::Read as _,
+};
 
 /// Maximum size of a description before it was compressed.
 const MAX_DESCRIPTION_BYTES: u64 = 256 << 10;
@@ -54,8 +56,6 @@ struct Stored {
     description: Vec<u8>,
     #[prost(uint64, tag = "4")]
     sequence: u64,
-    #[prost(string, repeated, tag = "5")]
-    inputs: Vec<String>,
     #[prost(uint64, tag = "6")]
     request_id: u64,
 }
@@ -63,46 +63,88 @@ struct Stored {
 /// For each task, the handles of its attempts.
 type Handles = BTreeMap<String, Vec<u64>>;
 
-pub(super) fn earlier(state: &State, records: &[Record]) -> Result<Earlier, NotRestored> {
-    let mut earlier = Earlier::default();
+/// Returns the JSON records of these jobs.
+pub(super) fn convert(
+    values: &Values,
+    descriptions: &Descriptions,
+    settings: &MigrationSettings,
+) -> Result<Vec<Record>, NotRestored> {
+    let mut records = Vec::new();
     let mut handles = BTreeMap::<u64, Handles>::new();
-    each(records, "job_attempts/", |name, mut bytes| {
-        let (number, segment) = name.split_once('-').ok_or("it names no segment")?;
-        let (number, mut attempts) = (number.parse()?, Vec::new());
-        while !bytes.is_empty() {
-            let attempt = attempt_in(v1::TaskAttempt::decode_length_delimited(&mut bytes)?)?;
-            let of_task =
-                handles.entry(number).or_default().entry(attempt.task_id.clone()).or_default();
-            of_task.extend(attempt.handle.map(|handle| handle.number()));
-            attempts.push(attempt);
-        }
-        earlier.attempts.insert((number, segment.parse()?), attempts);
-        Ok(())
-    })?;
-    each(records, "job/", |_, bytes| {
-        let stored = Stored::decode(bytes)?;
-        let handles = handles.remove(&stored.record.number).unwrap_or_default();
-        earlier.jobs.push(recorded(state, stored, &handles)?);
-        Ok(())
-    })?;
-    Ok(earlier)
+    for (key, value) in with_prefix(values, "job_attempts/").filter(|(_, value)| is_protobuf(value))
+    {
+        records.push(attempts(key, value, &mut handles).map_err(|error| damaged(key, &*error))?);
+    }
+    let mut headers = Vec::new();
+    for (key, value) in with_prefix(values, "job/") {
+        let mut read = || -> Result<Header, Box<dyn Error>> {
+            if !is_protobuf(value) {
+                return Ok(serde_json::from_slice(value)?);
+            }
+            let stored = Stored::decode(&*message(value)?)?;
+            let handles = handles.remove(&stored.record.number).unwrap_or_default();
+            let mut job = recorded(descriptions, stored, &handles)?;
+            save(&mut job, &mut records);
+            Ok(job.header().clone())
+        };
+        headers.push(read().map_err(|error| damaged(key, &*error))?);
+    }
+    let counter = values.get(COUNTER).and_then(|value| serde_json::from_slice(value).ok());
+    let last_number = headers.iter().map(|it| it.number).chain(counter).max().unwrap_or(0);
+    let last_sequence = headers.iter().map(|it| it.sequence).max().unwrap_or(0);
+    let with_record: BTreeSet<_> = headers.iter().flat_map(|it| &it.frameworks).collect();
+    let without_record = descriptions.iter().filter(|(id, _)| !with_record.contains(id));
+    for (count, (id, description)) in (1..).zip(without_record) {
+        let number = last_number + count;
+        let sequence = last_sequence + count;
+        let header = Header {
+            number,
+            sequence,
+            frameworks: vec![*id],
+            submitted_ms: settings.now_ms,
+            ..Header::default()
+        };
+        let key = format!("framework/{id}");
+        let job =
+            unrecorded(header, Record::read(&key, &values[&key]), description, &settings.operator);
+        save(&mut job.map_err(|error| damaged(&key, &*error))?, &mut records);
+        records.push(Record::Job(COUNTER.to_owned(), Some(number.to_string().into())));
+    }
+    Ok(records)
 }
 
-fn each(
-    records: &[Record],
-    kind: &str,
-    mut read: impl FnMut(&str, &[u8]) -> Result<(), Box<dyn Error>>,
-) -> Result<(), NotRestored> {
-    for record in records {
-        if let Record::Job(key, Some(json)) = record
-            && let Some(name) = key.strip_prefix(kind).filter(|_| is_earlier_format(json))
-        {
-            let mut decoded = || read(name, &BASE64.decode(serde_json::from_str::<&str>(json)?)?);
-            decoded()
-                .map_err(|error| NotRestored { key: key.clone(), problem: error.to_string() })?;
-        }
+fn with_prefix<'a>(
+    values: &'a Values,
+    prefix: &'a str,
+) -> impl Iterator<Item = (&'a String, &'a Vec<u8>)> {
+    values.iter().filter(move |(key, _)| key.starts_with(prefix))
+}
+
+/// Such a value is a JSON string with Base64.
+fn is_protobuf(value: &[u8]) -> bool {
+    value.starts_with(b"\"")
+}
+
+fn message(value: &[u8]) -> Result<Vec<u8>, Box<dyn Error>> {
+    Ok(BASE64.decode(serde_json::from_slice::<&str>(value)?)?)
+}
+
+fn attempts(
+    key: &str,
+    value: &[u8],
+    handles: &mut BTreeMap<u64, Handles>,
+) -> Result<Record, Box<dyn Error>> {
+    let number = key.split(['/', '-']).nth(1).ok_or("it names no job")?.parse()?;
+    let of_job = handles.entry(number).or_default();
+    let mut bytes = &*message(value)?;
+    let mut attempts = Vec::new();
+    while !bytes.is_empty() {
+        let attempt = attempt_in(v1::TaskAttempt::decode_length_delimited(&mut bytes)?)?;
+        let of_task = of_job.entry(attempt.task_id.clone()).or_default();
+        of_task.extend(attempt.handle.map(|handle| handle.number()));
+        attempts.push(attempt);
     }
-    Ok(())
+    Ok(Record::Job(key.to_owned(), Some(serde_json::to_string(&attempts)?.into())))
 }
 
 fn attempt_in(wire: v1::TaskAttempt) -> Result<Attempt, Box<dyn Error>> {
@@ -138,14 +180,18 @@ fn attempt_in(wire: v1::TaskAttempt) -> Result<Attempt, Box<dyn Error>> {
     })
 }
 
-fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box<dyn Error>> {
-    let Stored { record, frameworks, description, sequence, inputs, request_id } = stored;
+fn recorded(
+    descriptions: &Descriptions,
+    stored: Stored,
+    handles: &Handles,
+) -> Result<Job, Box<dyn Error>> {
+    let Stored { record, frameworks, description, sequence, request_id } = stored;
     let frameworks: Vec<_> = frameworks.into_iter().map(FrameworkId::from_number).collect();
     let live = frameworks
         .last()
-        .and_then(|id| state.frameworks.get(id))
+        .and_then(|id| descriptions.get(id))
         .filter(|_| !record.state().is_final());
-    let description = decode(live.map_or(&description, |framework| &framework.info.job))?;
+    let description = decode(live.unwrap_or(&description))?;
     let kind =
         KINDS.iter().find(|(_, wire)| *wire == record.kind()).map_or(Kind::Task, |(kind, _)| *kind);
     let prefix = match kind {
@@ -204,8 +250,6 @@ fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box
             command,
             labels,
             outputs,
-            optional_outputs: Vec::new(),
-            inputs,
             request_id,
             ..Summary::default()
         },
@@ -218,15 +262,18 @@ fn recorded(state: &State, stored: Stored, handles: &Handles) -> Result<Job, Box
         reported_exit_code: result.map(|result| result.exit_code),
         ..Header::default()
     };
-    Ok(convert(header, description, handles)?)
+    Ok(job_of(header, description, handles)?)
 }
 
-/// The job of a framework that has no record. `None`: it is no job.
-pub(super) fn unrecorded(info: &FrameworkInfo, operator: &str) -> Result<Option<Job>, Wrong> {
-    if spec::name_of(info).is_none() {
-        return Ok(None);
-    }
-    let description = decode(&info.job)?;
+/// Up to format 5, a job had only its framework's record.
+fn unrecorded(
+    header: Header,
+    framework: Result<Record, Unreadable>,
+    description: &[u8],
+    operator: &str,
+) -> Result<Job, Box<dyn Error>> {
+    let Record::Framework(_, info) = framework? else { return Err("it is no framework".into()) };
+    let description = decode(description)?;
     let submitter = description
         .as_ref()
         .and_then(|it| it.job.as_ref())
@@ -236,8 +283,8 @@ pub(super) fn unrecorded(info: &FrameworkInfo, operator: &str) -> Result<Option<
         .find(|name| !name.is_empty())
         .map_or(operator, |name| name);
     let Submission { summary, .. } =
-        spec::submission(owner.to_owned(), description.clone().unwrap_or_default(), info)?;
-    convert(Header { summary, ..Header::default() }, description, &Handles::new()).map(Some)
+        spec::submission(owner.to_owned(), description.clone().unwrap_or_default(), &info)?;
+    Ok(job_of(Header { summary, ..header }, description, &Handles::new())?)
 }
 
 fn decode(stored: &[u8]) -> Result<Option<v1::FrameworkInfo>, Wrong> {
@@ -253,7 +300,7 @@ fn decode(stored: &[u8]) -> Result<Option<v1::FrameworkInfo>, Wrong> {
         .filter(|it| it.job.is_some()))
 }
 
-fn convert(
+fn job_of(
     mut header: Header,
     description: Option<v1::FrameworkInfo>,
     handles: &Handles,
@@ -276,7 +323,6 @@ fn convert(
         }
     }
     let gang = old.gang.unwrap_or_default();
-    header.summary.inputs.clear();
     header = Header {
         is_paused: old.is_paused,
         dependencies: old.earlier.into_iter().map(dependency_in).collect(),
