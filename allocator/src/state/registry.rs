@@ -342,3 +342,6 @@ impl RegistryError {
         )
     }
 }
+
+#[cfg(test)]
+mod tests;

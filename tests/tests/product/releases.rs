@@ -5,6 +5,7 @@
 //! of it. `HEADROOM_RECORD=FOLDER` makes these two from the present programs instead (`releases/record.rs`).
 
 mod earlier_binary;
+mod jobs;
 mod record;
 mod said;
 mod stored;
@@ -15,8 +16,8 @@ use std::{env, fs, path::Path, thread};
 use stored::{all, unpack};
 
 /// What to do when a release's directory no longer opens.
-const ADVICE: &str = "What a release stored must open for ever. Give new stored fields #[serde(default)], and read former \
-                      names and files (CONTRIBUTING.md, Releases)";
+const ADVICE: &str =
+    "What a release stored must open for ever: convert it in `migrate` (CONTRIBUTING.md, Releases)";
 
 fn settings(hostname: &str) -> Settings {
     Settings::quick().agent(&format!("hostname = \"{hostname}\"\n"))
@@ -75,7 +76,7 @@ fn refused(name: &str, state: &Path, workspace: &Workspace) -> String {
 fn a_cut_or_later_file_is_refused_by_name_and_stays() {
     let workspace = Workspace::new();
     let state = workspace.state();
-    unpack(&stored::releases().join("0.1.0-format1-updates/state.tar.xz"), &state);
+    unpack(&stored::releases().join("format-1-agent/state.tar.xz"), &state);
     let agent = state.join("agent");
     let tasks = agent.join("meta/containers/e15ec25e-1088-4a11-9cdd-e60b386b3eb6/tasks");
     let identity = agent.join("meta/agent.json");
@@ -106,7 +107,7 @@ fn the_settings_file_counts_at_the_first_start_on_an_old_registry() {
         return;
     }
     let workspace = Workspace::new();
-    unpack(&stored::releases().join("0.1.0-format1-node1/state.tar.xz"), &workspace.state());
+    unpack(&stored::releases().join("format-1/state.tar.xz"), &workspace.state());
     let settings = settings("node1").allocator("[roles.web]\nweight = 7\n");
     let mut cluster = Cluster::start_separately_in(&settings, workspace);
     let weight = |cluster: &Cluster| {
@@ -120,4 +121,55 @@ fn the_settings_file_counts_at_the_first_start_on_an_old_registry() {
     cluster.kill_allocator();
     cluster.start_allocator(&settings);
     assert_eq!(weight(&cluster), 2.0);
+}
+
+#[test]
+fn a_backup_of_format_1_is_restored() {
+    if !can_run() {
+        return;
+    }
+    let folder = stored::releases().join("format-1");
+    let workspace = Workspace::new();
+    // That release had no other backup than a copy of the state directory.
+    let copy = workspace.path().join("copy");
+    unpack(&folder.join("state.tar.xz"), &copy);
+    let mut restore = program("headroom registry restore");
+    let restored =
+        restore.arg(copy.join("allocator")).arg(workspace.state().join("allocator")).output();
+    let restored = restored.expect("it runs");
+    assert!(restored.status.success(), "{restored:?}");
+    let cluster = Cluster::without_agent(&settings("node1"), workspace);
+    let then: Json =
+        serde_json::from_slice(&fs::read(folder.join("said.json")).expect("a file")).expect("JSON");
+    let now = said(&cluster);
+    for list in ["roles", "quotas", "machines", "frameworks"] {
+        assert_eq!(missing(&then["cluster"][list], &now[list]), [""; 0], "{now:#}");
+    }
+}
+
+#[test]
+fn an_agent_does_not_start_beside_a_task_of_the_first_release() {
+    if !can_run() {
+        return;
+    }
+    let settings = settings("node1");
+    let mut cluster = Cluster::start_separately(&settings);
+    cluster.expect_success(&[
+        "run", "--detach", "--name", "old", "--cpus", "0.01", "--", "sleep", "1000",
+    ]);
+    cluster.kill_agent();
+    let state = cluster.workspace.state().join("agent");
+    let container = fs::read_dir(state.join("meta/containers")).expect("a folder").flatten().next();
+    let spec = container.expect("a container").path().join("spec.json");
+    let present = fs::read(&spec).expect("a document");
+    let mut old: Json = serde_json::from_slice(&present).expect("JSON");
+    old.as_object_mut().expect("an object").remove("format").expect("a format");
+    fs::write(&spec, old.to_string()).expect("written");
+    fs::remove_file(state.join("meta/format.json")).expect("the directory's format");
+
+    let said = refused("headroom agent", &state, &cluster.workspace);
+    assert!(said.contains("release 0.1.0") && said.contains("drain this node"), "{said}");
+    fs::write(&spec, present).expect("written");
+    cluster.start_agent(&settings, &[]);
+    assert_eq!(cluster.expect_success(&["exec", "old", "echo", "alive"]), "alive\n");
 }

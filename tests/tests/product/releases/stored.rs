@@ -22,11 +22,15 @@ pub(crate) fn all() -> Vec<PathBuf> {
     found
 }
 
-/// Unpacks `allocator` and `agent` to `state`.
-pub(crate) fn unpack(archive: &Path, state: &Path) {
+pub(crate) fn unpack_archive(archive: &Path, state: &Path) {
     let file = File::open(archive).expect("an archive");
     let mut archive = tar::Archive::new(XzReader::new(BufReader::new(file), true));
     archive.unpack(state).expect("unpacked");
+}
+
+/// Unpacks `allocator` and `agent` to `state`.
+pub(crate) fn unpack(archive: &Path, state: &Path) {
+    unpack_archive(archive, state);
     let agent = state.join("agent");
     move_paths(&agent.join("meta/containers"), &agent);
 }
