@@ -1,7 +1,7 @@
 //! Confines lent tasks to some CPUs.
 //!
-//! The cpuset controller is not among the tree's: supervisors of earlier releases refuse a controller
-//! that they do not know, and most nodes never need it. So nothing is touched before the first limit.
+//! The cpuset controller is not among the tree's, because most nodes never need it. So nothing is touched before the
+//! first limit.
 //!
 //! - On cgroup v2 the lent parent's `cpuset.cpus` binds everything in it. systemd may undo that at a
 //!   reload, so the caller repeats it in each step.

@@ -37,12 +37,6 @@ pub(super) fn warn(project: &Project) {
 
 fn remarks(project: &Project) -> Vec<String> {
     let mut remarks = project.warnings.clone();
-    if let Some(written) = &project.written_name {
-        remarks.push(format!(
-            "The project is {}, as in Docker Compose. If Headroom has run it as {written}, add -p {written}",
-            project.name
-        ));
-    }
     if !project.ignored.is_empty() {
         let lines: String = project.ignored.iter().map(ignored).collect();
         remarks.push(format!("Headroom does not read:{lines}"));

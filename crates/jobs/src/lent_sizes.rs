@@ -126,7 +126,7 @@ pub(crate) fn follow_use(job: &mut Job, cx: &mut Context<'_>) {
         let task = state.tasks.by_handle.get(handle);
         let task = task.filter(|task| task.revocable && task.state == TaskState::Running);
         let Some((task, &position)) = task.zip(launch.positions.first()) else { continue };
-        let Some(need_mib) = task.usage.needed_memory_milli_mib.map(units) else { continue };
+        let Some(need_mib) = task.usage.memory_need_milli_mib().map(units) else { continue };
         let is_new = launch.growth.is_none();
         let growth = launch.growth.get_or_insert_with(|| {
             let capacity = state.agents.get(task.agent).map(|it| state.lent_memory(it).capacity);

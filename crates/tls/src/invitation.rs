@@ -20,8 +20,7 @@ pub enum Guest {
     Allocator = 2,
     /// Somebody, to use the command line.
     Person = 3,
-    /// A machine that only lends. It is a kind of its own, so that an earlier release refuses the invitation
-    /// instead of promising the whole machine.
+    /// A machine that only lends.
     LendOnlyNode = 4,
 }
 

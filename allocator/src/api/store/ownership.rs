@@ -155,7 +155,10 @@ mod tests {
 
     /// The registry and the bucket as release 0.6 leaves them.
     fn before_upgrade() -> (StoreClaim, Survey) {
-        let name = Record::Job("job_counter/store".into(), Some("\"name\"".into()));
+        let mut values = [("job_counter/store".to_owned(), b"\"name\"".to_vec())].into();
+        crate::migrate::run(8, &mut values, &Default::default()).unwrap();
+        let records: Vec<_> =
+            values.iter().map(|(key, value)| Record::read(key, value).unwrap()).collect();
         let survey = Survey {
             location: Location::Bucket("s3://b/p/".into()),
             lacking: 1,
@@ -164,7 +167,7 @@ mod tests {
             cluster: Some("name".into()),
             owner: None,
         };
-        (StoreClaim::of(&[name]), survey)
+        (StoreClaim::of(&records), survey)
     }
 
     #[test]

@@ -40,7 +40,7 @@ impl Machine {
         let mut after = before.clone();
         after.request.amounts = self.granted_lent(&before, slot, size);
         let held = before.request.amounts.memory_milli_mib();
-        if size.memory_milli_mib > Some(held) && before.usage.needed_memory_milli_mib > Some(held) {
+        if size.memory_milli_mib > Some(held) && before.usage.memory_need_milli_mib() > Some(held) {
             let victims = self.victims_of_growth(&before, slot);
             for victim in &victims {
                 self.end_task(*victim, Some(Duration::ZERO), Reason::Preempted, effects);
@@ -72,7 +72,7 @@ impl Machine {
             self.state.agents.at(slot).map_or(Amounts::ZERO, |it| it.lendable.minus(it.lent));
         let more = Amounts::of(wanted.cpus_milli(), free.memory_milli_mib());
         let (more, _) = self.state.within_limits(self.state.accounts.get(task.account), more);
-        let need = Amounts::of(0, task.usage.needed_memory_milli_mib.unwrap_or(0));
+        let need = Amounts::of(0, task.usage.memory_need_milli_mib().unwrap_or(0));
         let others = held.minus(Usage::default().or(held));
         wanted.min(held.plus(more).max(need)).plus(others)
     }
@@ -88,7 +88,7 @@ impl Machine {
         let found = victims(of_node.filter_map(claim).collect(), memory.capacity, margin);
         let account = state.accounts.get(grown.account);
         let capacity = state.lent_memory_within_limits(account);
-        let need = grown.usage.needed_memory_milli_mib.unwrap_or(0);
+        let need = grown.usage.memory_need_milli_mib().unwrap_or(0);
         let of_others = account.lent.minus(grown.request.amounts).memory_milli_mib();
         if !found.is_empty() || of_others + need <= capacity {
             return found;

@@ -73,6 +73,14 @@ pub struct TaskUsage {
     pub needed_memory_milli_mib: Option<u64>,
 }
 
+impl TaskUsage {
+    /// Where the need is not measured, the working set stands for it.
+    #[must_use]
+    pub fn memory_need_milli_mib(&self) -> Option<u64> {
+        self.needed_memory_milli_mib.or(self.usage.memory_milli_mib)
+    }
+}
+
 /// An image in the caches of nodes, which keep those of each principal apart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImageKey {

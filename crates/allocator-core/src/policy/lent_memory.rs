@@ -82,7 +82,7 @@ impl State {
         Some(Claim {
             task: task.handle,
             held: task.request.amounts.memory_milli_mib(),
-            need: task.usage.needed_memory_milli_mib.unwrap_or(0),
+            need: task.usage.memory_need_milli_mib().unwrap_or(0),
             promised: task.promised_memory_milli_mib,
             runs_once: self
                 .frameworks
