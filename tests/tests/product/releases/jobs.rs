@@ -34,7 +34,8 @@ fn go_on(format: u32) {
     let state = |cluster: &Cluster, job| {
         cluster.headroom(&["inspect", job, "--json"]).json()["state"].clone()
     };
-    assert_eq!(state(&cluster, "night"), "scheduled");
+    let night = cluster.expect_success(&["inspect", "night"]);
+    assert!(night.contains("0 3 29 2 *"), "{night}");
     if format < WITH_HISTORY {
         return;
     }
