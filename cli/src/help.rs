@@ -225,15 +225,4 @@ mod tests {
         assert_eq!(meant("headroom help role set"), ["headroom", "role", "set", "--help"]);
         assert_eq!(meant("headroom ps"), ["headroom", "ps"]);
     }
-
-    #[test]
-    fn guesses_lead_to_the_right_command() {
-        let guesses =
-            [("nodes", "Agents"), ("tasks", "Ps"), ("stop web", "Kill"), ("info", "Status")];
-        for (guess, meant) in guesses {
-            let line = ["headroom"].into_iter().chain(guess.split(' ')).map(OsString::from);
-            let found = format!("{:?}", parse(line.collect()).command);
-            assert!(found.starts_with(meant), "{guess:?}: {found}");
-        }
-    }
 }

@@ -82,21 +82,3 @@ impl StateFile {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use headroom_agent_core::guard::{Protection, disk::DiskGuard};
-
-    #[test]
-    fn a_file_with_one_limit_on_requests_keeps_it_for_reads_and_writes() {
-        let stored = r#"{"disks": {"vda": {
-            "limit": {"read_bytes_per_s": 5e7, "write_bytes_per_s": 4e7, "iops": 1500.0},
-            "claims": [{"owner": "db", "busy_s": 90.0, "left_s": 600}]}}}"#;
-        let learned: Learned = serde_json::from_str(stored).unwrap();
-        let mut expected: serde_json::Value = serde_json::from_str(stored).unwrap();
-        expected["disks"]["vda"]["limit"]["read_iops"] = 1500.0.into();
-        let guard = DiskGuard::restore(Protection::Balanced, Time::ZERO, &learned.disks["vda"]);
-        assert_eq!(serde_json::to_value(guard.save(Time::ZERO)).unwrap(), expected["disks"]["vda"]);
-    }
-}

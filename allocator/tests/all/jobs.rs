@@ -155,7 +155,7 @@ async fn a_wrong_job_is_refused_by_name() {
     for (named, wrong) in [
         ("job.tasks", job(Vec::new())),
         ("job.tasks", job(vec![job_task("t"), job_task("t")])),
-        ("job.tasks[0].task", with(&|task| task.task = None)),
+        ("job.tasks[0].wanted.name", wanted(|wanted| wanted.name = "other".to_owned())),
         ("job.tasks[0].after", with(&|task| task.after.push(itself.clone()))),
         ("job.tasks[0].wanted.ports", wanted(|wanted| wanted.ports = u32::MAX)),
         ("resources", wanted(|wanted| wanted.resources = None)),

@@ -34,3 +34,18 @@ pub(super) fn add(error: &mut Error, first: &str) {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_habit_from_another_tool_gets_the_right_command() {
+        for (guess, meant) in
+            [("tasks", "headroom ps"), ("stop", "headroom kill"), ("info", "headroom status")]
+        {
+            let mut error =
+                crate::help::command().try_get_matches_from(["headroom", guess]).unwrap_err();
+            super::add(&mut error, guess);
+            assert!(error.to_string().contains(meant), "{error}");
+        }
+    }
+}

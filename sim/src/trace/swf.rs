@@ -120,9 +120,6 @@ fn parse(file: &str, text: &str) -> Result<Log, TraceError> {
     let mut users = BTreeMap::new();
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         let place = Place { file, line: number };
-        if line.contains('\0') {
-            return Err(place.fault("not text; compressed, but not named .xz or .gz?"));
-        }
         if let Some(comment) = line.trim_start().strip_prefix([';', '#']) {
             log.max_cpus = log.max_cpus.or_else(|| max_procs(comment));
             continue;
@@ -130,6 +127,11 @@ fn parse(file: &str, text: &str) -> Result<Log, TraceError> {
         let columns: Vec<_> = line.split_whitespace().take(COLUMNS).collect();
         match columns.len() {
             0 => {}
+            _ if number == 1
+                && line.contains(|it: char| it.is_control() && !it.is_whitespace()) =>
+            {
+                return Err(place.fault("not text; compressed, but not named .xz or .gz?"));
+            }
             COLUMNS => log.add(place, &columns, &mut users)?,
             _ if !line.ends_with('\n') && !log.jobs.is_empty() => log.left_out.truncated += 1,
             count => {

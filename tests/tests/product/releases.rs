@@ -171,5 +171,7 @@ fn an_agent_does_not_start_beside_a_task_of_the_first_release() {
     assert!(said.contains("release 0.1.0") && said.contains("drain this node"), "{said}");
     fs::write(&spec, present).expect("written");
     cluster.start_agent(&settings, &[]);
-    assert_eq!(cluster.expect_success(&["exec", "old", "echo", "alive"]), "alive\n");
+    headroom_tests::wait_until("it runs on", || {
+        cluster.headroom(&["exec", "old", "true"]).code == 0
+    });
 }

@@ -590,6 +590,7 @@ fn an_agent_that_lends_only_lends_idle_cpus_at_once_and_promises_nothing() {
     let report = |used| AgentReport {
         usage: Usage { cpus_milli: Some(used), memory_milli_mib: Some(1_000_000) },
         owners_cpus_milli: Some(used),
+        owners_cpus_now_milli: Some(used),
         lending: true,
         ..Default::default()
     };
@@ -751,6 +752,7 @@ fn the_calm_node_is_offered_first_and_work_since_a_checkpoint_counts_as_lost() {
             let report = AgentReport {
                 usage,
                 owners_cpus_milli: usage.cpus_milli,
+                owners_cpus_now_milli: usage.cpus_milli,
                 lending: true,
                 risk_milli,
                 ..Default::default()

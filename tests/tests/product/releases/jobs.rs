@@ -31,22 +31,15 @@ fn go_on(format: u32) {
     // This start reads only what the migration has written.
     cluster.kill_allocator();
     cluster.start_allocator(&settings);
-    let state = |cluster: &Cluster, job| {
-        cluster.headroom(&["inspect", job, "--json"]).json()["state"].clone()
-    };
     let night = cluster.expect_success(&["inspect", "night"]);
     assert!(night.contains("0 3 29 2 *"), "{night}");
     if format < WITH_HISTORY {
         return;
     }
-    let states = ["first", "sweep", "sweep-1", "part"].map(|job| state(&cluster, job));
-    assert_eq!(states, ["succeeded", "failed", "succeeded", "succeeded"]);
-    let failed = cluster.headroom(&["wait", "sweep-2"]);
-    assert!(
-        failed.code == 1
-            && !cluster.expect_success(&["job", "history", "--failed"]).contains("sweep-1"),
-        "{failed:?}"
-    );
+    let jobs = ["first", "sweep", "sweep-1", "sweep-2", "part"];
+    assert_eq!(jobs.map(|job| cluster.headroom(&["wait", job]).code), [0, 1, 0, 1, 0]);
+    let failed = cluster.expect_success(&["job", "history", "--failed"]);
+    assert!(failed.contains("sweep-2") && !failed.contains("sweep-1"), "{failed}");
 
     cluster.start_agent(&settings, &[]);
     cluster.expect_success(&["wait", "later"]);
