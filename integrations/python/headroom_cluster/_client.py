@@ -6,13 +6,12 @@ import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
-from functools import cached_property
 from pathlib import PurePosixPath
 from typing import IO
 from urllib.parse import quote
 
 from . import _glob, _sign_in
-from ._errors import ApiError, HeadroomError, Unreachable
+from ._errors import HeadroomError, Unreachable
 from ._http import Json
 from ._inputs import Inputs, send
 from ._job import Job
