@@ -155,7 +155,7 @@ pub fn pin(reference: &str, login: String) -> Result<String, SubcontainerError> 
         Reply::Pinned(sha256) => Ok(format!("{reference}@sha256:{sha256}")),
         Reply::Failed(reason) => Err(SubcontainerError::Failed(reason)),
         Reply::Exited(_) | Reply::Signaled(_) | Reply::NotExecuted { .. } => {
-            Ok(reference.to_owned())
+            Err(SubcontainerError::Unsupported)
         }
     }
 }

@@ -18,8 +18,8 @@ use nix::{
 
 use crate::{binaries, wait::wait_for};
 
-/// The command for one of the product's programs, without the variables of this shell that would
-/// configure it.
+/// The command for one of the product's programs and its first arguments, such as `headroom agent`. It lacks the
+/// variables of this shell that would configure it.
 #[must_use]
 pub fn program(words: &str) -> Command {
     let mut words = words.split(' ');

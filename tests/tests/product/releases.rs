@@ -3,6 +3,7 @@
 //! `tests/releases` has a folder for each stored format that was ever released: `state.tar.xz` is the state directory
 //! of an allocator and its agent, written by that release's own programs, and `said.json` is what that release said
 //! of it. `HEADROOM_RECORD=FOLDER` makes these two from the present programs instead (`releases/record.rs`).
+//! Some folders also have an allocator's state with jobs (`releases/jobs.rs`).
 
 mod earlier_binary;
 mod jobs;
