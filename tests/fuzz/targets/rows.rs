@@ -14,6 +14,15 @@ mod failure {
     }
 }
 
+/// The target names no outputs, so nothing calls this.
+mod job {
+    pub mod results {
+        pub fn path_for_row(_: &str, _: &[String], _: &str) -> Result<String, String> {
+            unreachable!("there are no outputs")
+        }
+    }
+}
+
 use failure::Failure;
 use libfuzzer_sys::fuzz_target;
 use std::fs;

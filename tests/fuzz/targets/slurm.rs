@@ -8,6 +8,11 @@ mod slurm {
     pub mod syntax;
 }
 
+/// The commands' error type names this one, which no parser returns.
+mod session_link {
+    pub type LinkError = std::fmt::Error;
+}
+
 use libfuzzer_sys::fuzz_target;
 use slurm::{
     error,
