@@ -75,6 +75,8 @@ fn a_leader_that_was_stopped_says_nothing_more() {
     let info = json!({"user": "root", "name": "watcher", "roles": ["*"], "failover_timeout": 60.0,
         "capabilities": [{"type": "MULTI_ROLE"}]});
     let framework = MesosFramework::subscribe(cluster.address(leader), &info).expect("subscribed");
+    // No process can hold back what it was already writing when it was stopped.
+    while framework.event(LONG).expect("an offer")["type"] != "OFFERS" {}
     cluster.signal(leader, Signal::SIGSTOP);
     let next = cluster.wait_for_leader(Some(leader));
     // Whatever the leader sent before it was stopped.
