@@ -155,7 +155,6 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         http::WebListener::open(config.listen.as_deref(), &allocator, &config.state_dir)?;
     let at = listener.as_ref().map(http::WebListener::address);
     let address = at.map(|address| address.to_string()).unwrap_or_default();
-    config.layout().make_meta()?;
     let (identity_file, identity) = IdentityFile::load(&config.layout().meta())?;
     let key = Membership::key(&config.layout().meta())?.fingerprint().to_string();
     let closed = membership::Closed::default();

@@ -16,7 +16,7 @@ mod layout;
 use crate::{
     runtime::{
         containers::{ContainerError, Layout},
-        sandboxes::gc::all_sandboxes,
+        sandboxes::gc::{all_sandboxes, dirs},
         supervisor::{SPEC_FILE, SupervisorHandle},
     },
     state::checkpoint::{self, CheckpointError},
@@ -52,7 +52,7 @@ pub enum MigrationError {
 #[must_use]
 pub struct Migration(Layout);
 
-/// Converts all that the agent reads. Returns nothing if the directory has the present format.
+/// Creates the folder `meta` if it is missing, and converts all that the agent reads. Returns nothing if the directory has the present format.
 ///
 /// # Errors
 /// The directory has a later format, a task is too old, or a file cannot be converted.
@@ -100,14 +100,6 @@ fn runs_old_task(container: &Path) -> bool {
     let spec = checkpoint::load::<Value>(&container.join(SPEC_FILE));
     spec.is_ok_and(|spec| spec.is_some_and(|spec| spec.get("format").is_none()))
         && SupervisorHandle::open(container).is_ok()
-}
-
-/// The directories in `dir`, without links to directories.
-fn dirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-        .map(|entry| entry.path())
 }
 
 /// Changes a JSON document. One that is missing or damaged is left to its reader.

@@ -31,8 +31,6 @@ use headroom_allocator_core::{
     record::{NotRestored, Record},
     time::millis,
 };
-use headroom_server::{clock::since_1970, users};
-use nix::unistd::geteuid;
 use std::{collections::BTreeMap, error::Error};
 
 /// Keys and values of records.
@@ -47,9 +45,6 @@ pub(crate) struct MigrationSettings {
     /// The keys of the roles and quotas that the settings file has.
     configured_keys: Vec<String>,
     store_retention_ms: u64,
-    /// The owner of jobs without a submitter.
-    operator: String,
-    now_ms: u64,
 }
 
 impl MigrationSettings {
@@ -61,8 +56,6 @@ impl MigrationSettings {
         Self {
             configured_keys: keys.flatten().collect(),
             store_retention_ms: millis(config.store_retention),
-            operator: users::name_of(geteuid().as_raw()),
-            now_ms: millis(since_1970()),
         }
     }
 }
@@ -88,7 +81,7 @@ pub(crate) fn run(
         values.retain(|key, _| !settings.configured_keys.contains(key));
     }
     let descriptions = cluster::convert(values)?;
-    let jobs = protobuf_jobs::convert(values, &descriptions, settings)?;
+    let jobs = protobuf_jobs::convert(values, &descriptions)?;
     apply(values, jobs);
     let jobs = values.iter().filter(|(key, _)| key.starts_with("job"));
     let jobs =

@@ -4,7 +4,7 @@ use super::{dirs, edit};
 use crate::{
     runtime::{
         containers::Layout,
-        supervisor::{SPEC_FILE, STARTING_FILE},
+        supervisor::{SPEC_FILE, STARTING_FILE, UPDATES_FILE},
     },
     state::checkpoint::{self, CheckpointError},
 };
@@ -13,7 +13,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::{error::Error, fs, path::Path};
 
-const UPDATES_FILE: &str = "status_updates.json";
 /// The unacknowledged updates of a task, as release 0.1.0 stored them.
 const OLD_UPDATES_FILE: &str = "updates.json";
 
@@ -26,7 +25,7 @@ struct OldUpdate {
 
 pub(super) fn convert(layout: &Layout) -> Result<(), CheckpointError> {
     for container in dirs(&layout.containers()) {
-        for task in dirs(&container.join("tasks")).chain([container.clone()]) {
+        for task in dirs(&container.join("tasks")).into_iter().chain([container.clone()]) {
             edit(&task.join(UPDATES_FILE), rename_executor_status)?;
             convert_old_updates(&task).map_err(|fault| match fault {
                 CheckpointError::Damaged { .. } => {

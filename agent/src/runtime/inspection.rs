@@ -8,7 +8,7 @@ use crate::state::checkpoint::{CheckpointError, load, state_file::examine};
 use crate::{
     runtime::{
         containers::Layout,
-        supervisor::{SPEC_FILE, SupervisorHandle, boot_id},
+        supervisor::{SPEC_FILE, SupervisorHandle, UPDATES_FILE, boot_id},
     },
     state::identity,
 };
@@ -20,8 +20,6 @@ use std::{
 
 /// Holds a directory for each task in an executor.
 const TASKS: &str = "tasks";
-/// A container with this file has updates that its framework has not acknowledged.
-const UPDATES: &str = "status_updates.json";
 /// These are synced before anything relies on them, so a power cut does not explain their damage.
 const SYNCED: [&str; 2] = [SPEC_FILE, "task.json"];
 
@@ -47,7 +45,7 @@ pub fn inspect(layout: &Layout) -> Result<(), CheckpointError> {
 fn inspect_container(dir: &Path) -> Result<(), CheckpointError> {
     let inner: Vec<_> = entries(&dir.join(TASKS)).collect();
     let is_needed = || {
-        let has_updates = |dir: &PathBuf| dir.join(UPDATES).exists();
+        let has_updates = |dir: &PathBuf| dir.join(UPDATES_FILE).exists();
         SupervisorHandle::open(dir).is_ok()
             || has_updates(&dir.to_owned())
             || inner.iter().any(has_updates)

@@ -76,6 +76,8 @@ pub const STARTING_FILE: &str = "starting";
 pub const KILL_FILE: &str = "kill.json";
 /// Why the task is killed, for the agent that reports its exit.
 pub(crate) const KILL_REASON_FILE: &str = "kill_reason.json";
+/// A task's updates that its framework has not acknowledged.
+pub(crate) const UPDATES_FILE: &str = "status_updates.json";
 /// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
 pub const COPIED_FILE: &str = "copied";
 /// The last results of the task's checks, if there are any.

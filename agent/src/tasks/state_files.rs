@@ -1,7 +1,10 @@
 //! The documents of tasks: their updates, why the agent ends them, and those of tasks in executors.
 
 use crate::{
-    runtime::{supervisor::KILL_REASON_FILE, write_ahead::WriteAhead},
+    runtime::{
+        supervisor::{KILL_REASON_FILE, UPDATES_FILE},
+        write_ahead::WriteAhead,
+    },
     state::checkpoint::{self, CheckpointError},
 };
 use headroom_agent_core::{
@@ -17,7 +20,6 @@ use std::{
 };
 use tracing::warn;
 
-const UPDATES_FILE: &str = "status_updates.json";
 /// Holds a directory for each task in an executor, in the directory of the executor's container.
 const TASKS: &str = "tasks";
 const TASK_FILE: &str = "task.json";

@@ -32,10 +32,8 @@ impl Contents {
     /// # Errors
     /// A record is damaged.
     pub fn of(records: &[Record]) -> Result<Self, NotRestored> {
-        let (mut machine, now) = (
-            Machine::new(Settings::default(), 1),
-            Now { time: Time::ZERO, unix_ms: millis(since_1970()) },
-        );
+        let mut machine = Machine::new(Settings::default(), 1);
+        let now = Now { time: Time::ZERO, unix_ms: millis(since_1970()) };
         machine.restore(now.time, records.iter().cloned())?;
         let engine = Jobs::restore(now, machine.state(), records, 0, Limits::default())?.engine;
         let live = engine.unfinished_below(u64::MAX).filter(|job| job.is_live() && job.has_spec());

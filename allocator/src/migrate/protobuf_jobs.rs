@@ -1,7 +1,7 @@
 //! Converts the jobs of registry formats up to 6. Those kept a job's specification and progress in one protobuf message:
 //! in its framework's record while it was live, and from format 6 on in a record of its own afterwards.
 
-use super::{MigrationSettings, Values, cluster::Descriptions, damaged};
+use super::{Values, cluster::Descriptions, damaged};
 use crate::{
     convert::{Wrong, wrong},
     jobs::{
@@ -16,6 +16,7 @@ use headroom_allocator_core::{
     ids::FrameworkId,
     record::{NotRestored, Record, Unreadable},
     tasks::TaskState,
+    time::millis,
 };
 use headroom_jobs::{
     attempt::{Attempt, Usage},
@@ -30,6 +31,8 @@ use headroom_proto::{
     jobs::{COMPOSE_PREFIX, GANG_PREFIX, RUN_PREFIX},
     v1,
 };
+use headroom_server::{clock::since_1970, users};
+use nix::unistd::geteuid;
 use prost::Message as _;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -67,7 +70,6 @@ type Handles = BTreeMap<String, Vec<u64>>;
 pub(super) fn convert(
     values: &Values,
     descriptions: &Descriptions,
-    settings: &MigrationSettings,
 ) -> Result<Vec<Record>, NotRestored> {
     let mut records = Vec::new();
     let mut handles = BTreeMap::<u64, Handles>::new();
@@ -101,12 +103,11 @@ pub(super) fn convert(
             number,
             sequence,
             frameworks: vec![*id],
-            submitted_ms: settings.now_ms,
+            submitted_ms: millis(since_1970()),
             ..Header::default()
         };
         let key = format!("framework/{id}");
-        let job =
-            unrecorded(header, Record::read(&key, &values[&key]), description, &settings.operator);
+        let job = unrecorded(header, Record::read(&key, &values[&key]), description);
         save(&mut job.map_err(|error| damaged(&key, &*error))?, &mut records);
         records.push(Record::Job(COUNTER.to_owned(), Some(number.to_string().into())));
     }
@@ -270,7 +271,6 @@ fn unrecorded(
     header: Header,
     framework: Result<Record, Unreadable>,
     description: &[u8],
-    operator: &str,
 ) -> Result<Job, Box<dyn Error>> {
     let Record::Framework(_, info) = framework? else { return Err("it is no framework".into()) };
     let description = decode(description)?;
@@ -278,12 +278,13 @@ fn unrecorded(
         .as_ref()
         .and_then(|it| it.job.as_ref())
         .map_or(&info.user, |job| &job.submitter);
+    // A job without a submitter belongs to the user that the allocator runs as.
     let owner = [&info.principal, submitter]
         .into_iter()
         .find(|name| !name.is_empty())
-        .map_or(operator, |name| name);
+        .map_or_else(|| users::name_of(geteuid().as_raw()), String::clone);
     let Submission { summary, .. } =
-        spec::submission(owner.to_owned(), description.clone().unwrap_or_default(), &info)?;
+        spec::submission(owner, description.clone().unwrap_or_default(), &info)?;
     Ok(job_of(Header { summary, ..header }, description, &Handles::new())?)
 }
 

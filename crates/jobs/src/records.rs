@@ -35,7 +35,8 @@ pub(crate) fn json(value: &impl Serialize) -> String {
 
 /// The lines of each record, by the position of the first.
 fn line_parts(lines: &[String]) -> BTreeMap<usize, &[String]> {
-    let (mut parts, mut first) = (BTreeMap::new(), 0);
+    let mut parts = BTreeMap::new();
+    let mut first = 0;
     while first < lines.len() {
         let mut bytes = 0;
         let has_space = |line: &&String| {
@@ -57,7 +58,8 @@ pub fn save(job: &mut Job, records: &mut Vec<Record>) {
     };
     if std::mem::take(&mut job.unsaved.spec) {
         let text = if job.has_spec() { json(&**job.spec()) } else { String::new() };
-        let (mut rest, mut parts) = (text.as_str(), 0);
+        let mut rest = text.as_str();
+        let mut parts = 0;
         while !rest.is_empty() {
             let (part, later) = rest.split_at(rest.floor_char_boundary(SPEC_PART_BYTES));
             put("spec", parts, Some(json(&part)));

@@ -166,7 +166,7 @@ pub(super) fn shift(layout: &Layout, leap_ms: i64, now: SystemTime) {
 }
 
 /// Directories, without links to directories.
-fn dirs(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn dirs(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let is_dir = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
     entries.filter(is_dir).map(|entry| entry.path()).collect()

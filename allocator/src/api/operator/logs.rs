@@ -119,8 +119,7 @@ impl TaskFile {
     }
 
     async fn ask(&self, request: v1::ReadFile) -> Result<v1::FileChunk, Status> {
-        let chunk = self.operator.directory.read(self.agent, request).await?;
-        Ok(chunk)
+        Ok(self.operator.directory.read(self.agent, request).await?)
     }
 }
 

@@ -43,7 +43,8 @@ pub fn identify(client: SocketAddr, server: SocketAddr) -> Option<Socket> {
         [(id.source_address, id.source_port), (id.destination_address, id.destination_port)];
     // If the connection is gone, the kernel names who listens on the client's port.
     let is_end = ![TCP_SYN_SENT, TCP_SYN_RECV, TCP_LISTEN].contains(&found.header.state);
-    open_socket(&found).filter(|_| is_end && found_ends.map(|end| canonical(end.into())) == ends)
+    let has_these_ends = found_ends.map(|end| canonical(end.into())) == ends;
+    if is_end && has_these_ends { open_socket(&found) } else { None }
 }
 
 /// The socket that listens at an address of this machine. `None`: there is none.
@@ -52,7 +53,7 @@ pub fn identify_listener(address: SocketAddr) -> Option<Socket> {
     let address = canonical(address);
     // No connection has port 0.
     let found = find([address, (address.ip(), 0).into()])?;
-    open_socket(&found).filter(|_| found.header.state == TCP_LISTEN)
+    if found.header.state == TCP_LISTEN { open_socket(&found) } else { None }
 }
 
 /// Which sockets to list.

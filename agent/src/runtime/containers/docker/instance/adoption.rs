@@ -16,9 +16,12 @@ const HOLDS_LABEL: &str = "headroom.holds";
 
 /// The instance that takes the place of a container, if it is to get its volumes.
 fn successor(wanted: &FindProject, container: &Listed) -> Option<Instance> {
+    if !wanted.adopt {
+        return None;
+    }
     let project = &wanted.project;
     let service = container.compose_service(project)?;
-    let number = container.compose_number().filter(|_| wanted.adopt)?;
+    let number = container.compose_number()?;
     Some(Instance {
         project: project.clone(),
         service: service.to_owned(),
