@@ -140,11 +140,11 @@ impl Store for Ensemble {
 
     fn commit(&mut self, records: &[Record]) -> Result<(), RegistryError> {
         let demand = demand(records);
-        let closing = records.iter().rev().find_map(demanded);
+        let audience = demand.as_ref().map(|demand| Audience::of_cluster(demand.key.as_deref()));
         let records: Changes =
             records.iter().map(|record| (record.key(), record.value())).collect();
         self.wait(async move |registry| registry.commit(records, demand).await)?;
-        closing.map_or(Ok(()), |key| self.protect(Audience::of_cluster(key)))
+        audience.map_or(Ok(()), |audience| self.protect(audience))
     }
 
     fn replace(&mut self, epoch: Epoch, content: &Content) -> Result<(), RegistryError> {
