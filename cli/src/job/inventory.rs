@@ -25,6 +25,13 @@ pub(super) struct Inventory {
     pub(super) has_adopted: bool,
 }
 
+/// Whether the caller may ask the nodes' Docker daemons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    Allowed,
+    Denied,
+}
+
 /// Docker's names of the named volumes that services mount.
 pub(super) fn declared(project: &Project) -> BTreeSet<&str> {
     let keys = project.services.iter().flat_map(spreading::volumes);
@@ -74,8 +81,9 @@ impl Inventory {
                 return Ok(inventory);
             }
         }
-        inventory.ask(client, find, &nodes).await?;
-        if known.is_none() {
+        let access = inventory.ask(client, find, &nodes).await?;
+        // After a denial no node has answered, so the history would make them look lost.
+        if known.is_none() && access == Access::Allowed {
             let ended = past_runs::of(client, &listing::framework_name(&project.name)).await;
             inventory.add_last_run(project, &ended.unwrap_or_default());
         }
@@ -87,7 +95,7 @@ impl Inventory {
         client: &Client,
         find: &FindProject,
         nodes: &[&AgentState],
-    ) -> Result<(), Failure> {
+    ) -> Result<Access, Failure> {
         let requests = nodes.iter().map(|node| Request::to(node, Kind::FindProject(find.clone())));
         for (node, answer) in
             nodes.iter().zip(node_docker::ask_all(client, requests.collect()).await?)
@@ -96,14 +104,15 @@ impl Inventory {
                 Answer::Docker(Reply::Project(found)) => Ok(found),
                 Answer::Docker(Reply::Error(why)) => Err(why),
                 Answer::Silent => Err("its agent does not answer".to_owned()),
-                Answer::Denied | Answer::Docker(Reply::ImageId(_)) => continue,
+                Answer::Denied => return Ok(Access::Denied),
+                Answer::Docker(Reply::ImageId(_)) => continue,
             };
             // No service runs on a node that only lends. A node that was installed anew has two agents for a while.
             if found.is_ok() || !node.lends_only && !self.nodes.contains_key(&node.hostname) {
                 self.nodes.insert(node.hostname.clone(), found);
             }
         }
-        Ok(())
+        Ok(Access::Allowed)
     }
 
     /// A lost node is in no list of the cluster, but the history has where each task ran last.

@@ -18,13 +18,13 @@ use std::{
 const NOBODY: u32 = 65_534;
 
 /// An ordinary user of the cluster's machine.
-struct Person<'a> {
+pub(crate) struct Person<'a> {
     cluster: &'a Cluster,
     program: PathBuf,
 }
 
 impl<'a> Person<'a> {
-    fn at(cluster: &'a Cluster) -> Self {
+    pub(crate) fn at(cluster: &'a Cluster) -> Self {
         // The build's own folder may be closed to others.
         let program = cluster.workspace.path().join("headroom");
         link_program(headroom_tests::program("headroom").get_program(), &program);
@@ -36,7 +36,7 @@ impl<'a> Person<'a> {
         Started::new(command, self.cluster.workspace.path()).done()
     }
 
-    fn headroom(&self, line: &[&str]) -> Done {
+    pub(crate) fn headroom(&self, line: &[&str]) -> Done {
         let mut command = Command::new(&self.program);
         command.args(["--address", self.cluster.address()]).args(line);
         self.run(command)

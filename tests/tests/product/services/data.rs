@@ -1,6 +1,7 @@
 //! No way to stop a service makes it start on an empty volume.
 
 use super::{Shop, container};
+use crate::callers::Person;
 use headroom_tests::{Daemon, Docker, IMAGE, Settings, Workspace, wait_until};
 use nix::{
     sys::signal::{Signal, kill},
@@ -119,6 +120,25 @@ fn data_outlives_a_crash_a_change_a_stop_and_the_loss_of_its_node() {
     wait_until("the history has it", || shop.ok(&["job", "history", "shop"]).contains("shop-db-1"));
     shop.refuses("cannot tell whether far has data");
     assert_eq!(shop.docker.run(&["volume", "ls", "--quiet"]), "", "nothing has started here");
+}
+
+#[test]
+fn a_caller_who_may_not_use_docker_is_told_so_and_not_that_the_node_is_lost() {
+    let Some(shop) = Shop::start(Settings::quick()) else { return };
+    shop.docker.image_with("cache", "VOLUME /data");
+    shop.write(NOTES);
+    shop.ok(&["job", "run"]);
+    has_started(&shop.docker, "shop-db-1", 1);
+    shop.ok(&["job", "stop"]);
+    wait_until("the history has it", || shop.ok(&["job", "history", "shop"]).contains("shop-db-1"));
+    // A cluster's only node is chosen whatever it answers.
+    let docker = Docker::start_bridged(&[]).expect("a second Docker");
+    let mut far = Far { agent: None, docker, workspace: Workspace::new() };
+    far.start_agent(&shop);
+
+    let file = shop.cluster.workspace.path().join("shop/compose.yaml").display().to_string();
+    let done = Person::at(&shop.cluster).headroom(&["job", "run", &file]);
+    assert!(done.code != 0 && done.err.contains("may not use Docker"), "{done:?}");
 }
 
 #[test]
