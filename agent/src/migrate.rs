@@ -52,7 +52,8 @@ pub enum MigrationError {
 #[must_use]
 pub struct Migration(Layout);
 
-/// Creates the folder `meta` if it is missing, and converts all that the agent reads. Returns nothing if the directory has the present format.
+/// Creates the folder `meta` if it is missing, and converts all that the agent reads. Returns nothing if the directory
+/// has the present format.
 ///
 /// # Errors
 /// The directory has a later format, a task is too old, or a file cannot be converted.

@@ -17,7 +17,9 @@ mod failure {
 /// The target names no outputs, so nothing calls this.
 mod job {
     pub mod results {
-        pub fn path_for_row(_: &str, _: &[String], _: &str) -> Result<String, String> {
+        use std::convert::Infallible;
+
+        pub fn path_for_row(_: &str, _: &[String], _: &str) -> Result<String, Infallible> {
             unreachable!("there are no outputs")
         }
     }
