@@ -22,9 +22,9 @@ use crate::{
 };
 use clap::{Args, ValueEnum};
 use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
-use headroom_allocator_core::reservation::Parts;
 use headroom_client::discovery::{Allocators, settings_error};
 use headroom_server::log::Log;
+use headroom_types::reservation::Parts;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,

@@ -39,7 +39,6 @@ use headroom_agent_core::{
     owner_ports,
     tasks::Input,
 };
-use headroom_allocator_core::{ports::LENT_PORTS, time::millis};
 use headroom_client::discovery::root_cause;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES, MAX_OWNER_PORT_RANGES,
@@ -48,6 +47,7 @@ use headroom_proto::{
         allocator_message::Message as Down,
     },
 };
+use headroom_types::{ports::LENT_PORTS, time::millis};
 use prost::Message as _;
 use std::{
     convert::identity,

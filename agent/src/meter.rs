@@ -46,12 +46,12 @@ use headroom_agent_core::{
     reclaim::{Policy, Reclaimer, cpu_lists::CpuLists},
     usage::Sample,
 };
-use headroom_allocator_core::{
-    command::{GpuUsage, Usage},
+use headroom_proto::v1 as wire;
+use headroom_types::{
+    report::{GpuUsage, Usage},
     resources::Amounts,
     time::Time,
 };
-use headroom_proto::v1 as wire;
 use memory_low::MemoryLow;
 use metered::TaskMeter;
 

@@ -19,14 +19,11 @@ pub use webhook::{WebhookConfig, WebhookFormat};
 
 use crate::log::Log;
 use headroom_allocator_core::{
-    access::{ALL, Grant},
-    domain::Domain,
-    lending::LendingMode,
-    losses::LossLimit,
-    machine::Settings,
-    roles::is_role_name,
+    domain::Domain, lending::LendingMode, losses::LossLimit, machine::Settings,
 };
+use headroom_authorization::grant::{ALL, Grant};
 use headroom_client::discovery::{EnsembleUrl, settings_error};
+use headroom_types::role_names::is_role_name;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,

@@ -20,12 +20,12 @@ pub(crate) mod time_use;
 
 use axum::http::StatusCode;
 use headroom_allocator_core::machine::Refusal;
-pub(crate) use headroom_allocator_core::time::millis;
+pub(crate) use headroom_types::time::millis;
 use std::fmt::Display;
 use thiserror::Error;
 use tonic::{Code, Status};
 
-pub(crate) use headroom_allocator_core::names::MAX_NAME_BYTES;
+pub(crate) use headroom_types::names::MAX_NAME_BYTES;
 /// Messages for people are cut after this many bytes.
 pub(crate) const MAX_TEXT_BYTES: usize = 4_096;
 /// Maximum number of an agent's attributes and of a task's labels.

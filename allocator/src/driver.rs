@@ -39,8 +39,10 @@ use headroom_allocator_core::{
     effect::{AgentOrder, FrameworkEvent},
     frameworks::{MAX_FRAMEWORKS, MAX_TASKS},
     gate::Gate,
-    ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
     time::Time,
 };
 use replies::{CallSender, Delivery, LinkSender};

@@ -22,10 +22,8 @@ use headroom_allocator_core::{
     agent_status::Standing,
     command::Command,
     effect::{AgentOrder, Effect, Fact},
-    ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply, State},
     record::{NotRestored, Record},
-    tasks::Reason,
 };
 use headroom_jobs::{
     context::{Action, Event, Now},
@@ -37,6 +35,10 @@ use headroom_jobs::{
 };
 use headroom_proto::{jobs::MAX_DIRECTORY_NODES, v1};
 use headroom_tls::Key;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    task_status::Reason,
+};
 use std::{collections::BTreeMap, time::Duration};
 use tracing::warn;
 

@@ -27,10 +27,8 @@ mod cluster;
 mod protobuf_jobs;
 
 use crate::config::Config;
-use headroom_allocator_core::{
-    record::{NotRestored, Record},
-    time::millis,
-};
+use headroom_allocator_core::record::{NotRestored, Record};
+use headroom_types::time::millis;
 use std::{collections::BTreeMap, error::Error};
 
 /// Keys and values of records.

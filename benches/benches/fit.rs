@@ -1,7 +1,8 @@
 //! The search for the best-fitting agent in one column of 10,000.
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use headroom_allocator_core::{fit::Columns, resources::Amounts};
+use headroom_allocator_core::fit::Columns;
+use headroom_types::resources::Amounts;
 use std::hint::black_box;
 
 const AGENTS: u64 = 10_000;

@@ -2,7 +2,7 @@
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
-use headroom_allocator_core::{command::Usage, ids::TaskHandle, resources::Amounts, time::Time};
+use headroom_types::{ids::TaskHandle, report::Usage, resources::Amounts, time::Time};
 use std::time::Duration;
 
 const WEEK_S: u64 = 7 * 86_400;

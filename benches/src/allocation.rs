@@ -7,10 +7,9 @@ use crate::{
 };
 use headroom_allocator_core::{
     command::{Caller, Command, RequestedTask},
-    ids::OfferId,
     machine::DEFAULT_REFUSAL,
-    resources::Amounts,
 };
+use headroom_types::{ids::OfferId, resources::Amounts};
 use serde::Serialize;
 use std::time::Duration;
 

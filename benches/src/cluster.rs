@@ -7,16 +7,17 @@
 
 use crate::error::BenchError;
 use headroom_allocator_core::{
-    command::{
-        AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, TaskUsage, Usage, Want,
-    },
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
-    ids::{self, AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Settings},
-    ports::Ports,
     record::Record,
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId, TaskHandle},
+    ports::Ports,
+    report::{AgentReport, TaskUsage, Usage},
     resources::{Amounts, Resources},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{

@@ -9,11 +9,11 @@ use crate::{
 use headroom_allocator::state::registry::{Embedded, RegistryError, Store as _};
 use headroom_allocator_core::{
     epoch::Epoch,
-    ids::{AgentId, number},
     record::{KnownAgent, Record},
 };
 use headroom_proto::v1::{SetRoleRequest, operator_client::OperatorClient};
 use headroom_tests::{Daemon, Started, Workspace, ZooKeeper, free_port, program, try_get};
+use headroom_types::ids::{AgentId, number};
 use nix::sys::signal::Signal;
 use serde::Serialize;
 use std::{

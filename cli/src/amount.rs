@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::Resources;
+use headroom_types::resources::MIB;
 use serde::{Serialize, Serializer};
 
 /// The maximum of any amount on the wire.

@@ -21,8 +21,8 @@ use clap::Args;
 use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
 use headroom_agent::config::{Config, Flags};
 use headroom_agent::runtime::containers::docker::{self, DockerError};
-use headroom_allocator_core::explain::NO_CGROUPS;
 use headroom_server::callers::identify_listener;
+use headroom_types::report::NO_CGROUPS;
 use nix::unistd::geteuid;
 use serde::Serialize;
 

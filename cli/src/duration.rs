@@ -1,7 +1,7 @@
 //! Parses and formats time spans.
 
-pub(crate) use headroom_allocator_core::time::millis;
 use headroom_server::clock::since_1970;
+pub(crate) use headroom_types::time::millis;
 use jiff::{Timestamp, tz::TimeZone};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Disk, page cache and network metrics of a task or owner, for `--json` and for tables.
 
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{DiskMetrics, IoMetrics};
+use headroom_types::resources::MIB;
 use serde::Serialize;
 
 use crate::amount;

@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal as _, Read as _};
 
 use clap::{Args, Subcommand};
-use headroom_allocator_core::secrets::{MAX_SECRET_BYTES, check_name, check_value};
 use headroom_proto::v1::{DeleteSecretRequest, ListSecretsRequest, SetSecretRequest};
+use headroom_types::secrets::{MAX_SECRET_BYTES, check_name, check_value};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use serde_json::json;
 

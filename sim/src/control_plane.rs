@@ -7,11 +7,7 @@ use headroom_allocator_core::{
     accept::RequestedTask,
     command::{AgentHello, Caller, Command, FrameworkInfo, TaskTerms},
     effect::{AgentOrder, Effect},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{DEFAULT_REFUSAL, Machine, Refusal, Reply, Settings, State},
-    resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
-    time::{Time, millis},
 };
 use headroom_jobs::{
     attempt::Container,
@@ -20,6 +16,12 @@ use headroom_jobs::{
     job::Summary,
     limits::Limits,
     spec::{GangSpec, JobSpec, Kind, TaskSpec},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    resources::Amounts,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::{Time, millis},
 };
 use std::time::Duration;
 

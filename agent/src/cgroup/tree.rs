@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use headroom_agent_core::unavailable::Absence;
-use headroom_allocator_core::names::name_error;
+use headroom_types::names::name_error;
 
 use super::creation::enable;
 use super::group::children;

@@ -2,11 +2,9 @@
 
 use super::Config;
 use crate::runtime::containers::{CheckKind, ContainerSpec};
-use headroom_allocator_core::{
-    access::ALL,
-    allowed_users::{self, Exclusion},
-};
+use headroom_authorization::grant::ALL;
 use headroom_server::users::{is_system_account, uid_of};
+use headroom_types::allowed_users::{self, Exclusion};
 use nix::unistd::{Uid, User};
 use std::collections::BTreeMap;
 

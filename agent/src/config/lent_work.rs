@@ -4,8 +4,8 @@ use super::{Config, ConfigError, access::NodeAccess};
 use crate::{config::names::MAX_ATTRIBUTES, runtime::network::MAX_POLICY_ENTRIES};
 use clap::ValueEnum;
 use headroom_agent_core::lending_hours::Hours;
-use headroom_allocator_core::allowed_users::PREFIX;
 use headroom_client::discovery::Allocators;
+use headroom_types::allowed_users::PREFIX;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use std::{

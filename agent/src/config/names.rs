@@ -1,6 +1,6 @@
 //! Names in the settings that the allocator would refuse, and the agent with them, for ever.
 
-use headroom_allocator_core::names::MAX_NAME_BYTES;
+use headroom_types::names::MAX_NAME_BYTES;
 use std::collections::BTreeMap;
 
 /// Maximum number of attributes of a node.

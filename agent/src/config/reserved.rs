@@ -1,12 +1,12 @@
 //! Converts reserved resources from messages and from the configuration.
 
-use headroom_allocator_core::{
+use headroom_proto::v1 as wire;
+use headroom_types::{
     ports::Ports,
     reservation::{Kind, Parts, Reservation, Tag, Volume},
     resources::{Amounts, Resources, text},
-    roles::is_role_name,
+    role_names::is_role_name,
 };
-use headroom_proto::v1 as wire;
 
 /// Converts the parts in a message. Invalid amounts are left out.
 #[must_use]

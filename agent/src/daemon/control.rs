@@ -181,7 +181,7 @@ impl Control {
             self.state.agent.owners = Some(owners);
         }
         if let Some(before) = before {
-            self.state.step_ms = headroom_allocator_core::time::millis(before.elapsed());
+            self.state.step_ms = headroom_types::time::millis(before.elapsed());
         }
     }
 

@@ -2,13 +2,13 @@
 
 use super::local_tasks::{self, LocalTask};
 use crate::{runtime::containers::Layout, sys::clock::unix_ms};
-use headroom_allocator_core::time::millis;
 use headroom_proto::v1 as wire;
 use headroom_server::lending_report::{
     counter::{Phase, Reading, Subject},
     recorder::Recorder,
     summary::Summary,
 };
+use headroom_types::time::millis;
 use std::{io, sync::Arc, time::Duration};
 use thiserror::Error;
 use tokio::{

@@ -44,7 +44,7 @@ pub(crate) async fn end_tasks(
     sleep(STEP).await;
     let began = Instant::now();
     let mut until = began + TASKS_TIMEOUT;
-    let lent_grace_ms = headroom_allocator_core::time::millis(lent_time * 2 / 3);
+    let lent_grace_ms = headroom_types::time::millis(lent_time * 2 / 3);
     let mut uploads = BTreeSet::new();
     while Instant::now() < until {
         // Tasks that were launched meanwhile end too.

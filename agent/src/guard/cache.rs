@@ -20,7 +20,7 @@ use headroom_agent_core::guard::{
         numa::{NumaNode, crowded_node},
     },
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use lent_group::LentGroup;
 use std::{fs::File, os::unix::fs::FileExt as _, time::Duration};
 

@@ -13,7 +13,7 @@ use headroom_agent_core::guard::{
     ActiveLimit, Protection,
     cores::{CoreGuard as Controller, MAX_BUSY_OWNERS, OwnerSample, Ticks, exclusive_cpus},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use nix::unistd::Pid;
 use std::{
     collections::BTreeMap,

@@ -29,7 +29,7 @@ use headroom_agent_core::guard::{
     ActiveLimit, Harm, Protection, Resource,
     disk::{Decision, DiskGuard, Rate, SavedDisk, THROTTLE_FACTOR, Window},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use pacer::{Orders, Pacer};
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use tasks::LentTasks;

@@ -5,7 +5,7 @@
 //! parent is dropped later.
 
 use crate::cgroup::Slice;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 use tracing::debug;
 

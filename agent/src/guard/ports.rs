@@ -18,8 +18,8 @@ use crate::{
     sys::clock::now,
 };
 use headroom_agent_core::owner_ports::{OwnerPorts, Port, Reservation};
-use headroom_allocator_core::time::Time;
 use headroom_server::callers::{BoundSocket, Listing, bound_sockets};
+use headroom_types::time::Time;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,9 +1,9 @@
 //! Converts the guard's limits for the allocator, and counts them.
 
 use headroom_agent_core::guard::{ActiveLimit, Harm, Protection, Resource};
-use headroom_allocator_core::time::{Time, millis};
 use headroom_proto::v1 as wire;
 use headroom_server::clock::since_1970;
+use headroom_types::time::{Time, millis};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of limits, and of counts, in a report.

@@ -5,7 +5,7 @@
 use super::gap::Gap;
 use crate::state::checkpoint::{load_or_set_aside, save_volatile};
 use headroom_agent_core::guard::{cache::SavedCache, disk::SavedDisk};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

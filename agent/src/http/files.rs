@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use headroom_allocator_core::authorize::Principal;
+use headroom_authorization::Principal;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };

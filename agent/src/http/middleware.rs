@@ -8,7 +8,7 @@ use axum::{
     http::{Request, StatusCode, Uri, uri::PathAndQuery},
     response::Response,
 };
-use headroom_allocator_core::authorize::Principal;
+use headroom_authorization::Principal;
 use headroom_server::origin;
 use std::sync::Arc;
 

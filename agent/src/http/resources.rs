@@ -1,7 +1,7 @@
 //! Formats resources as Mesos' endpoints do.
 
-use headroom_allocator_core::kind::ResourceKind;
 use headroom_proto::v1 as wire;
+use headroom_types::kind::ResourceKind;
 use serde_json::{Map, Value, json};
 use std::ops::{Add, Sub};
 

@@ -3,7 +3,7 @@
 
 use crate::runtime::containers::{LATEST, Layout};
 use crate::sys::safe_path;
-use headroom_allocator_core::authorize::{Account, Action, Denied, Owner, Principal, Thing};
+use headroom_authorization::{Account, Action, Denied, Owner, Principal, Thing};
 use headroom_server::users;
 use nix::{
     dir::Dir,

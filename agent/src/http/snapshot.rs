@@ -54,7 +54,7 @@ fn held(metrics: &mut Metrics, total: &wire::Resources, view: &View) {
 }
 
 fn tasks(metrics: &mut Metrics, view: &View) {
-    use headroom_allocator_core::tasks::TaskState::{
+    use headroom_types::task_status::TaskState::{
         Failed, Finished, Killed, Killing, Lost, Running, Staging,
     };
     for (state, name) in [(Staging, "staging"), (Running, "running"), (Killing, "killing")] {

@@ -17,7 +17,7 @@ use axum::{
     response::Response,
     routing::any,
 };
-use headroom_allocator_core::authorize::Principal;
+use headroom_authorization::Principal;
 use headroom_proto::{
     mesos::{
         json::MesosJson,

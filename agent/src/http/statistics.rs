@@ -11,8 +11,8 @@ use crate::{
     tasks::{TaskView, View},
 };
 use axum::{Router, extract::State, response::Response, routing::any};
-use headroom_allocator_core::resources::MIB;
 use headroom_server::clock::since_1970;
+use headroom_types::resources::MIB;
 use nix::unistd::{SysconfVar, sysconf};
 use serde::Serialize;
 use serde_json::{Map, Value, json};

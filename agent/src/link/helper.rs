@@ -6,7 +6,7 @@ use crate::{
     meter::{self, Metered, Workload},
     runtime::network::NetworkFilter,
 };
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 use nix::sys::signal::{Signal, raise};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{

@@ -16,9 +16,9 @@ use crate::{
     },
     sys::safe_path,
 };
-use headroom_allocator_core::names::name_error;
 use headroom_proto::v1 as wire;
 use headroom_server::timestamps::stamp;
+use headroom_types::names::name_error;
 use nix::{
     dir::Dir,
     errno::Errno,

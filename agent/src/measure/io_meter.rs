@@ -1,8 +1,8 @@
 //! Turns the cumulative disk, page cache and network counters of a task or owner into metrics.
 
 use crate::measure::probe::{AccountId, DeviceIo, IoKind, IoProbe, Probe};
-use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
+use headroom_types::time::Time;
 
 /// Maximum number of disks in a report.
 const MAX_DISKS: usize = 8;

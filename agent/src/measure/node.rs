@@ -1,9 +1,8 @@
 //! The resources of this node.
 
 use crate::{cgroup::Hierarchy, config::Config, measure::files::memory_info};
-use headroom_allocator_core::resources::Amounts;
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
+use headroom_types::resources::{Amounts, MIB};
 use nix::{
     sched::{CpuSet, sched_getaffinity},
     sys::{statvfs::statvfs, sysinfo::sysinfo},

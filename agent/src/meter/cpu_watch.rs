@@ -2,7 +2,7 @@
 
 use crate::sys::parse::CpuTimes;
 use headroom_agent_core::{forecast::Average, guard::cores::Ticks};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{collections::VecDeque, time::Duration};
 
 /// Time constant of the average of what owners use.

@@ -3,7 +3,7 @@
 use super::{Message, Meter, now, pressure_events};
 use crate::{cgroup::Class, config::Switch, sys::poller::Poller};
 use headroom_agent_core::reclaim::MIN_CHECK_INTERVAL;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{
     task::{Context, Poll},
     time::Duration,

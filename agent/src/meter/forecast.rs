@@ -14,7 +14,7 @@ use crate::{
     sys::clock,
 };
 use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
-use headroom_allocator_core::{command::Usage, forecast::Warmup, resources::Amounts, time::Time};
+use headroom_types::{forecast::Warmup, report::Usage, resources::Amounts, time::Time};
 use serde::{Deserialize, Serialize};
 use std::{
     path::{Path, PathBuf},

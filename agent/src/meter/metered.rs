@@ -15,7 +15,7 @@ use headroom_agent_core::{
     timeline::{Counters, Timeline},
     usage::{Rates, Sample, rates},
 };
-use headroom_allocator_core::{command::GpuUsage, ids::TaskHandle, resources::Amounts, time::Time};
+use headroom_types::{ids::TaskHandle, report::GpuUsage, resources::Amounts, time::Time};
 use std::time::Duration;
 use tracing::info;
 

@@ -9,8 +9,8 @@ use crate::{
     meter::owners::{BUSY_CPUS_MILLI, Lent, Owners},
 };
 use headroom_agent_core::local_lending::Restriction;
-use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
+use headroom_types::{report::Usage, time::Time};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};

@@ -18,8 +18,8 @@ use crate::{
     },
     sys::{cpu_list::Cpus, parse::cpu_usage_ns},
 };
-use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
+use headroom_types::time::Time;
 use names::Names;
 use owner_meter::OwnerMeter;
 use search::{Found, search};

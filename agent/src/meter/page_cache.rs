@@ -8,8 +8,8 @@ use crate::{
     sys::{memory::cpu_list_bytes, parse::MemInfo},
 };
 use headroom_agent_core::usage::milli_mib;
-use headroom_allocator_core::{command::Usage, time::Time};
 use headroom_proto::v1 as wire;
+use headroom_types::{report::Usage, time::Time};
 
 /// The memory that the node has beyond what it gives to tasks.
 pub(super) fn withheld_bytes(config: &Config) -> u64 {

@@ -14,8 +14,8 @@ use headroom_agent_core::reclaim::{
     Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
 use headroom_proto::v1 as wire;
+use headroom_types::{ids::TaskHandle, time::Time};
 use std::time::Duration;
 use tracing::{debug, info, warn};
 

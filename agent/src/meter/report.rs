@@ -7,9 +7,9 @@ use crate::{
     runtime::containers::{BELOW_FLOOR, free_and_floor},
 };
 use headroom_agent_core::usage::Rates;
-use headroom_allocator_core::{command::Usage, time::millis};
 use headroom_proto::v1 as wire;
 use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
+use headroom_types::{report::Usage, time::millis};
 
 /// The forecast is filled in later, once all tasks of the node have been measured.
 pub(super) fn task(
@@ -40,7 +40,7 @@ pub(super) fn task(
 /// Why the node lends nothing. `None`: it lends.
 pub(super) fn why_not_lending(meter: &Meter) -> Option<&str> {
     if meter.tree.is_none() {
-        Some(headroom_allocator_core::explain::NO_CGROUPS)
+        Some(headroom_types::report::NO_CGROUPS)
     } else if let Some(lack) = &meter.isolation_lack {
         Some(lack)
     } else if !meter.lent_give_way {

@@ -14,8 +14,8 @@ use crate::{
     runtime::containers::free_for_launch,
 };
 use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
-use headroom_allocator_core::{command::Usage, resources::MIB, time::Time};
 use headroom_proto::v1 as wire;
+use headroom_types::{report::Usage, resources::MIB, time::Time};
 
 /// Expensive files are read every 5 steps.
 const EXPENSIVE_FILES_PERIOD: u64 = 5;

@@ -10,7 +10,7 @@ use headroom_agent_core::{
     timeline::{Counters, Restraints, Timeline},
     usage::Sample,
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Those of the tasks that a step has seen running, by handle.

@@ -2,7 +2,7 @@
 
 use super::*;
 use headroom_agent_core::update_queue::UpdateQueue;
-use headroom_allocator_core::tasks::TaskState;
+use headroom_types::task_status::TaskState;
 use serde_json::json;
 
 fn write(path: &Path, text: &str) {

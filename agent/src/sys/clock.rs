@@ -1,7 +1,7 @@
 //! The node's clocks, for decisions that take the time as an argument.
 
-use headroom_allocator_core::time::{Time, millis};
 use headroom_server::clock::since_1970;
+use headroom_types::time::{Time, millis};
 use nix::time::{ClockId, clock_gettime};
 use std::{future::pending, time::Duration};
 use tokio::time::sleep;

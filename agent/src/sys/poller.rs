@@ -4,7 +4,7 @@
 mod ring;
 
 use crate::sys::clock::now;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use nix::{
     errno::Errno,
     poll::{PollFd, PollFlags, ppoll},

@@ -5,11 +5,11 @@ use crate::tasks::executors::{
     Call, CallError, CallKind, Credentials, ExecutorSession, TOKEN_VARIABLE,
 };
 use headroom_agent_core::tasks::{ExecutorUpdate, Input};
-use headroom_allocator_core::tasks::TaskState;
 use headroom_proto::{
     mesos::v1::{self as mesos, TaskInfo, TaskStatus},
     v1 as wire,
 };
+use headroom_types::task_status::TaskState;
 use prost::Message as _;
 use tracing::{error, info};
 use uuid::Uuid;

@@ -8,7 +8,7 @@ use crate::{
     tasks::gpus::{GpuRequest, UsageByProcess},
 };
 use headroom_agent_core::{status_update::Kill, task::Task, tasks::Input};
-use headroom_allocator_core::{command::GpuUsage, tasks::Reason};
+use headroom_types::{report::GpuUsage, task_status::Reason};
 
 impl TaskManager {
     pub(super) fn observe_gpus(&mut self, used: &UsageByProcess) {

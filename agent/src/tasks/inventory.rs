@@ -36,9 +36,7 @@ impl TaskManager {
                 shared_gpu: task.order.shared_gpu,
                 gpus: container.map(|it| it.spec().gpus.clone()).unwrap_or_default(),
                 since_unix_ms: since_unix_ms.unwrap_or_default(),
-                age_ms: container
-                    .and_then(Container::age)
-                    .map_or(0, headroom_allocator_core::time::millis),
+                age_ms: container.and_then(Container::age).map_or(0, headroom_types::time::millis),
                 kind: match task.place {
                     Place::Alone => None,
                     Place::Executor => Some(Kind::IsExecutor(true)),

@@ -27,8 +27,8 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::Input,
 };
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
+use headroom_types::task_status::{Reason, TaskState};
 use prost::Message as _;
 use std::net::SocketAddr;
 use tracing::{info, warn};

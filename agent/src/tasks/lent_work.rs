@@ -7,9 +7,10 @@ use crate::{
     runtime::containers::{ContainerSpec, IsolationPolicy, Launcher},
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_allocator_core::{access::PERSON_UIDS, tasks::Reason};
+use headroom_authorization::grant::PERSON_UIDS;
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
+use headroom_types::task_status::Reason;
 use tokio::sync::watch;
 use tracing::warn;
 

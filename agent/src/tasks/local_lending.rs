@@ -18,11 +18,11 @@ use headroom_agent_core::{
     task::Task,
     tasks::{End, Input},
 };
-use headroom_allocator_core::{
-    tasks::{Eviction, Reason},
+use headroom_server::lending_report::counter::{Phase, Reading, Subject};
+use headroom_types::{
+    task_status::{Eviction, Reason},
     time::millis,
 };
-use headroom_server::lending_report::counter::{Phase, Reading, Subject};
 use jiff::Timestamp;
 use std::time::Duration;
 use tokio::sync::mpsc;

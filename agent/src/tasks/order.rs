@@ -16,8 +16,8 @@ use headroom_agent_core::{
     order::StoredOrder,
     task::{Place, Task},
 };
-use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{self as wire, launch::Kind};
+use headroom_types::resources::Amounts;
 use thiserror::Error;
 
 /// The time from SIGTERM to SIGKILL unless the task says (Mesos: 5 s).

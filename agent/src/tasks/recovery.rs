@@ -23,7 +23,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::Input,
 };
-use headroom_allocator_core::tasks::Reason;
+use headroom_types::task_status::Reason;
 use std::{collections::BTreeSet, fs};
 use tracing::{error, info, warn};
 

@@ -11,9 +11,11 @@ use headroom_agent_core::{
     task::{Place, Task},
     termination::EndCause,
 };
-use headroom_allocator_core::resources::MIB;
-use headroom_allocator_core::tasks::{Eviction, TaskState};
 use headroom_proto::v1 as wire;
+use headroom_types::{
+    resources::MIB,
+    task_status::{Eviction, TaskState},
+};
 use std::net::IpAddr;
 use tracing::{error, warn};
 

@@ -7,8 +7,8 @@ use crate::{
     tasks::order,
 };
 use headroom_agent_core::task::{Place, Task};
-use headroom_allocator_core::tasks::TaskState;
 use headroom_proto::v1 as wire;
+use headroom_types::task_status::TaskState;
 use std::{
     collections::{BTreeMap, VecDeque},
     net::IpAddr,

@@ -6,8 +6,8 @@ use crate::{
     runtime::containers::{Container, Monitoring, Warning},
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_allocator_core::tasks::Reason;
 use headroom_proto::v1 as wire;
+use headroom_types::task_status::Reason;
 use std::{
     fs,
     time::{Duration, SystemTime},

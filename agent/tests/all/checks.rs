@@ -10,7 +10,7 @@ use headroom_agent::runtime::containers::{
     Check, CheckKind, Command, Container, ContainerSpec, HealthCheck, Monitoring,
 };
 use headroom_agent_core::{status_update::Checked, termination::EndCause};
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 
 fn check_often(kind: CheckKind) -> Check {
     Check { kind, delay_ms: 0, interval_ms: 30, timeout_ms: 5_000, tolerance: None }

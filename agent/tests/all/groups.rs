@@ -50,7 +50,7 @@ async fn a_lent_group_is_preempted_as_a_whole() {
     };
     until(&mut agent, running).await;
     // Only one of them is named.
-    let kill = Kill::new(headroom_allocator_core::tasks::Reason::Preempted, "its owner needs it");
+    let kill = Kill::new(headroom_types::task_status::Reason::Preempted, "its owner needs it");
     agent.order(Message::Input(Input::Preempt(3, kill))).await;
     let ended = |last: &BTreeMap<u64, TaskStatus>| {
         last.get(&EXECUTOR).is_some_and(|status| status.state() == TaskState::Finished)

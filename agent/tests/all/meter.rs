@@ -11,9 +11,9 @@ use headroom_agent::{
     meter::{Message, Meter, Metered, Outputs},
     sys::{memory::cpu_list_bytes, poller::Poller},
 };
-use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::Report;
 use headroom_test_support::skip;
+use headroom_types::resources::Amounts;
 use std::time::Duration;
 use tokio::{
     runtime::Handle,

@@ -9,7 +9,7 @@ use crate::support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 use headroom_agent::measure::files::{Cadence, Choice, Reader, TaskFiles, TaskSampler};
 use headroom_agent::runtime::containers::Container;
 use headroom_agent_core::usage::{Sample, rates};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

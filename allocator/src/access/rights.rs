@@ -1,5 +1,5 @@
 //! What the caller of a request may do. Each request gets its [`Rights`] at the [`middleware`],
-//! before any service sees it. `headroom_allocator_core::authorize` has the rules.
+//! before any service sees it. `headroom_authorization` has the rules.
 
 mod audit;
 mod authentication;
@@ -25,16 +25,13 @@ use crate::{
 };
 use audit::Refusals;
 pub(crate) use credentials::{COOKIE, session_of_browser};
-use headroom_allocator_core::{
-    access::ALL,
-    acls::Act,
-    authorize::{Account, Action, Denied, Object, Owner, Principal, Thing, User},
-    command::{Caller, Command, FrameworkInfo},
-    ids::FrameworkId,
-    names::name_error,
+use headroom_allocator_core::command::{Caller, Command, FrameworkInfo};
+use headroom_authorization::{
+    Account, Action, Denied, Object, Owner, Principal, Thing, User, acls::Act, grant::ALL,
 };
 use headroom_jobs::engine::Viewer;
 use headroom_server::users;
+use headroom_types::{ids::FrameworkId, names::name_error};
 use nix::unistd::geteuid;
 use owners::Owned;
 use session_key::SessionKey;

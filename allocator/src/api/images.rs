@@ -27,13 +27,13 @@ use crate::{
     jobs::spec,
 };
 use copies::{Copies, Outcome, Trigger};
-use headroom_allocator_core::ids::{AgentId, FrameworkId};
 use headroom_jobs::job::Job;
 use headroom_proto::{
     images::{Reference, sha256_in},
     v1::{self, await_image_response::State, node_images_server::NodeImages},
 };
 use headroom_server::store::ObjectId;
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -24,7 +24,7 @@ use crate::{
     driver::Driver,
     jobs::records::job_out,
 };
-use headroom_allocator_core::authorize::Thing;
+use headroom_authorization::Thing;
 use headroom_jobs::{
     engine::{ResolveError, Selected},
     job::Job,

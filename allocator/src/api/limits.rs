@@ -16,10 +16,10 @@ use headroom_allocator_core::{
     limits::{Limit, LimitScope},
     machine::State,
     quota::{self, UNLIMITED},
-    roles::is_role_name,
 };
 use headroom_proto::v1::{self, limit_scope::Scope, limits_server::Limits};
 use headroom_server::log::AUDIT;
+use headroom_types::role_names::is_role_name;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 use tracing::info;

@@ -24,10 +24,11 @@ use crate::{
     state::peers::Peers,
 };
 use headroom_allocator_core::{
-    access::{AccessChange, Closing, Credential, Grant, Holder},
+    access::{AccessChange, Closing, Credential, Holder},
     command::Command,
     machine::Refusal,
 };
+use headroom_authorization::grant::Grant;
 use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1::{self, access_server::Access as Service};
 use headroom_server::log::AUDIT;

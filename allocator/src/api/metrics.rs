@@ -13,9 +13,8 @@ mod task_io;
 use self::{registry::Registry, series::gauge};
 use crate::driver::metrics::{DriverMetrics, StateLabel, state_label};
 use crate::{convert::task::state_seen, state::view::View};
-use headroom_allocator_core::{
-    agents::Agent, command::Usage, ids::AgentId, machine::State, tasks::TaskState,
-};
+use headroom_allocator_core::{agents::Agent, machine::State};
+use headroom_types::{ids::AgentId, report::Usage, task_status::TaskState};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{
@@ -233,11 +232,9 @@ fn label(id: AgentId, agent: &Agent) -> AgentLabel {
 mod tests {
     use super::*;
     use crate::{config::history::DEFAULT_BOUNDS, state::history::History};
-    use headroom_allocator_core::{
-        machine::{Machine, Settings},
-        time::Time,
-    };
+    use headroom_allocator_core::machine::{Machine, Settings};
     use headroom_test_support::{check_reference, table};
+    use headroom_types::time::Time;
 
     #[test]
     fn the_reference_has_all_metrics() {

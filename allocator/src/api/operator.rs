@@ -41,18 +41,17 @@ use crate::{
 };
 use headroom_allocator_core::{
     agent_status::Drain,
-    authorize::{Action, Thing},
     command::Command,
-    ids::AgentId,
     lending::{LendingMode, LendingScope},
-    roles::is_role_name,
 };
+use headroom_authorization::{Action, Thing};
 use headroom_proto::MAX_EXEC_SESSIONS;
 use headroom_proto::v1::{
     self, allocator_message::Message, operator_server::Operator, set_lending_request::Scope,
 };
 use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log::AUDIT;
+use headroom_types::{ids::AgentId, role_names::is_role_name};
 use std::path::{Path, PathBuf};
 use task_lookup::{Found, check_reported, find_in_job, find_task};
 use tonic::{Request, Response, Status, Streaming};

@@ -34,12 +34,12 @@ use axum::{
     extract::DefaultBodyLimit,
     routing::{get, post},
 };
-use headroom_allocator_core::time::Time;
 use headroom_jobs::{
     calls::Queue,
     job::{Job, JobState, Summary},
     task::Outcome,
 };
+use headroom_types::time::Time;
 use journal::Journal;
 use std::{
     collections::BTreeMap,
@@ -83,7 +83,7 @@ struct PoolJob {
     number: u64,
     submitted_ms: u64,
     summary: Summary,
-    lineage: headroom_allocator_core::authorize::Lineage,
+    lineage: headroom_authorization::Lineage,
     ticket: Option<String>,
     retries: u32,
     max_workers: usize,

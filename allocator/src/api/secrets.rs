@@ -5,13 +5,10 @@ use crate::{
     driver::Driver,
     jobs::secrets::seal,
 };
-use headroom_allocator_core::{
-    access::AccessChange,
-    command::Command,
-    secrets::{BadSecret, SealedSecret, SecretId, check_name, check_value},
-};
+use headroom_allocator_core::{access::AccessChange, command::Command};
 use headroom_proto::v1::{self, secrets_server::Secrets};
 use headroom_server::log::AUDIT;
+use headroom_types::secrets::{BadSecret, SealedSecret, SecretId, check_name, check_value};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use tracing::info;

@@ -5,7 +5,7 @@ use super::{
     Config, ConfigError, SESSION_RANGE, STEP_RANGE, TIMEOUT_RANGE, webhook::MAX_WEBHOOKS,
     weight_milli, wrong,
 };
-use headroom_allocator_core::roles::is_role_name;
+use headroom_types::role_names::is_role_name;
 use std::time::Duration;
 
 impl Config {

@@ -1,9 +1,7 @@
 //! `[roles.<name>]` of the configuration file.
 
-use headroom_allocator_core::{
-    quota::{Quota, limit},
-    resources::{Amounts, named::Units},
-};
+use headroom_allocator_core::quota::{Quota, limit};
+use headroom_types::resources::{Amounts, named::Units};
 use serde::Deserialize;
 
 /// Allowed weights of roles.

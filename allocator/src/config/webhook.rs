@@ -1,7 +1,7 @@
 //! `[webhooks.NAME]`
 
-use headroom_allocator_core::names::name_error;
 use headroom_proto::events::{self as kinds, check_filters};
+use headroom_types::names::name_error;
 use serde::Deserialize;
 use ureq::http::Uri;
 

@@ -1,6 +1,7 @@
 //! Credentials and rights, as operators see them.
 
-use headroom_allocator_core::access::{Credential, Grant, Guest, Holder, Terms};
+use headroom_allocator_core::access::{Credential, Guest, Holder, Terms};
+use headroom_authorization::grant::Grant;
 use headroom_proto::v1;
 use headroom_tls::Fingerprint;
 use std::collections::BTreeSet;

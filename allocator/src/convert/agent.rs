@@ -11,20 +11,21 @@ use super::{
 use crate::convert::task_metadata;
 use headroom_allocator_core::{
     agents::MAX_TASKS_AN_AGENT,
-    command::{
-        AgentHello, AgentReport, Command, GpuUsage, HeldTask, ImageKey, ImageState, TaskUsage,
-    },
+    command::{AgentHello, Command, HeldTask},
     effect::{AgentOrder, LaunchOrder},
     executor::Kind as TaskKind,
-    ids::{AgentId, FrameworkId, TaskHandle},
-    reservation::{Kind, Parts},
-    roles::is_role_name,
     shared_gpus::GpuNumber,
-    tasks::{Reason, TaskStatus},
-    time_use::TaskTotals,
     volume::VolumeName,
 };
 use headroom_proto::v1::{self, agent_message::Message as In, allocator_message::Message as Out};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::{AgentReport, GpuUsage, ImageKey, ImageState, TaskUsage},
+    reservation::{Kind, Parts},
+    role_names::is_role_name,
+    task_status::{Reason, TaskStatus},
+    time_use::TaskTotals,
+};
 use prost::Message as _;
 use std::sync::Arc;
 use std::{collections::BTreeMap, time::Duration};

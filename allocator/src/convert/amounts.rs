@@ -1,13 +1,13 @@
 //! Converts amounts: resources, usage, ports and quotas.
 
 use super::{Wrong, wrong};
-use headroom_allocator_core::{
-    command::Usage,
+use headroom_allocator_core::quota::{self, Quota, UNLIMITED, limit_units};
+use headroom_proto::v1;
+use headroom_types::{
     ports::Ports,
-    quota::{self, Quota, UNLIMITED, limit_units},
+    report::Usage,
     resources::{AmountError, Amounts, Resources},
 };
-use headroom_proto::v1;
 use std::fmt::Display;
 
 pub(crate) use headroom_server::wire::{amounts_out, resources_out, thousandths, usage_out};

@@ -3,10 +3,10 @@
 use super::{amounts, maintenance, millis, reserved, task};
 use headroom_allocator_core::{
     effect::{FrameworkEvent, OfferMade},
-    ids::FrameworkId,
     inverse::InverseOffer,
 };
 use headroom_proto::v1::{self, event::Event as Out};
+use headroom_types::ids::FrameworkId;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 

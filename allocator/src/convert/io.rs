@@ -1,8 +1,9 @@
 //! Converts the disk, page cache and network metrics of tasks and owners. The core keeps them encoded.
 
 use super::{MAX_NAME_BYTES, Wrong, at_most, measured, plain};
-use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::Task};
+use headroom_allocator_core::{machine::State, tasks::Task};
 use headroom_proto::v1;
+use headroom_types::ids::TaskHandle;
 use prost::Message as _;
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,8 +1,8 @@
 //! Converts what agents say of programs that others started. The core keeps it encoded.
 
 use super::{Wrong, at_most, cut, io::check_io, wrong};
-use headroom_allocator_core::{ports::Ports, report::OwnerWaits};
 use headroom_proto::v1;
+use headroom_types::{ports::Ports, report::OwnerWaits};
 use prost::Message as _;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Converts the accuracy of an agent's recent forecasts, and the peak that they rest on.
 
 use super::{Wrong, at_most, cut, measured, wrong};
-use headroom_allocator_core::forecast::{Accuracy, DayPeak, Quality, Resource, Warmup};
 use headroom_proto::v1;
+use headroom_types::forecast::{Accuracy, DayPeak, Quality, Resource, Warmup};
 use std::time::Duration;
 
 pub(crate) use headroom_server::wire::{day_peak_out, quality_out};

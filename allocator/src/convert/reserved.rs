@@ -7,11 +7,11 @@ use headroom_allocator_core::{
     domain::Domain,
     minimum::{MAX_SETS, Minimum},
     pattern::Pattern,
-    reservation::{
-        Kind, MAX_DEPTH, MAX_LABELS, MAX_PARTS, Operation, Parts, Reservation, Tag, Volume,
-    },
 };
 use headroom_proto::v1;
+use headroom_types::reservation::{
+    Kind, MAX_DEPTH, MAX_LABELS, MAX_PARTS, Operation, Parts, Reservation, Tag, Volume,
+};
 use std::fmt::Display;
 
 pub(crate) use headroom_server::wire::parts_out;
@@ -142,7 +142,7 @@ pub(crate) fn minimum_in(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::resources::{Amounts, Resources};
+    use headroom_types::resources::{Amounts, Resources};
 
     #[test]
     fn what_is_reserved_comes_back_as_it_was_sent() {

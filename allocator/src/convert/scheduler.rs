@@ -9,15 +9,17 @@ use headroom_allocator_core::{
     constraint::Constraints,
     frameworks::MAX_TASKS,
     gang::Gang,
-    ids::{FrameworkId, OfferId},
     machine::DEFAULT_REFUSAL,
     minimum::Minimum,
     request::Request,
-    roles::is_role_name,
     seat::MAX_ROLES_A_FRAMEWORK,
     wants::MAX_WANTED,
 };
 use headroom_proto::v1;
+use headroom_types::{
+    ids::{FrameworkId, OfferId},
+    role_names::is_role_name,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

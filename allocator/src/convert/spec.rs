@@ -12,10 +12,9 @@ use super::{
     task::grace_in,
     wrong,
 };
-use headroom_allocator_core::{
-    command::RequestedTask, executor::Executor, reservation::Parts, resources::Resources,
-};
+use headroom_allocator_core::{command::RequestedTask, executor::Executor};
 use headroom_proto::{jobs::MAX_BATCH_TASKS, v1};
+use headroom_types::{reservation::Parts, resources::Resources};
 use prost::Message as _;
 
 /// Maximum number of labels of a task. The bound is high because some tools store their configuration

@@ -1,15 +1,15 @@
 //! Converts the names, states and statuses of tasks.
 
 use super::{MAX_NAME_BYTES, Wrong, cut, uuid, wrong};
-use headroom_allocator_core::{
-    ids::AgentId,
-    machine::State,
-    names::name_error,
-    tasks::{CheckResult, Reason, Task, TaskState, TaskStatus},
-};
+use headroom_allocator_core::{machine::State, tasks::Task};
 use headroom_proto::{
     jobs::MAX_BATCH_TASKS,
     v1::{self, check_status::Kind as Found},
+};
+use headroom_types::{
+    ids::AgentId,
+    names::name_error,
+    task_status::{CheckResult, Reason, TaskState, TaskStatus},
 };
 use prost::Message as _;
 use std::{fmt::Display, sync::Arc, time::Duration};

@@ -1,7 +1,7 @@
 //! Where the time of a task went, as an agent reports it.
 
-use headroom_allocator_core::time_use::{TaskTotals, TimeUse};
 use headroom_proto::v1;
+use headroom_types::time_use::{TaskTotals, TimeUse};
 
 /// No part is longer, so that sums cannot overflow.
 const MAX_MS: u64 = 1 << 42;

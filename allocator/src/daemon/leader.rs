@@ -34,11 +34,11 @@ use headroom_allocator_core::{
     command::Command,
     machine::Machine,
     record::Record,
-    time::{Time, millis},
 };
 use headroom_jobs::{context::Now, limits::Limits};
 use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log;
+use headroom_types::time::{Time, millis};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 use tracing::{info, warn};

@@ -2,9 +2,11 @@
 
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
-    ids::{AgentId, FrameworkId, TaskHandle},
     record::Record,
-    tasks::TaskStatus,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::TaskStatus,
 };
 use tokio::sync::broadcast;
 

@@ -23,9 +23,9 @@ use headroom_allocator_core::{
     effect::Effect,
     gate::{Gate, Leaving, Ticket},
     machine::{Machine, Refusal, Reply},
-    time::Time,
 };
 use headroom_jobs::context::Now;
+use headroom_types::time::Time;
 use std::{
     collections::BTreeSet,
     sync::Arc,

@@ -3,14 +3,15 @@
 //! change of the file takes effect at the next start.
 
 use headroom_allocator_core::{
-    access::{AccessChange, Grant},
+    access::AccessChange,
     command::Command,
     effect::Effect,
     machine::{Machine, Refusal},
     quota::Quota,
     record::Record,
-    time::Time,
 };
+use headroom_authorization::grant::Grant;
+use headroom_types::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of one role.

@@ -12,11 +12,13 @@ use crate::{
 };
 use headroom_allocator_core::{
     command::Command,
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Refusal, Reply, State},
-    time::Time,
 };
 use headroom_jobs::{context::Now, engine::Returned};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    time::Time,
+};
 use std::collections::BTreeMap;
 use tokio::{
     sync::{broadcast, mpsc::error::TrySendError, oneshot},

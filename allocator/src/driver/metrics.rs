@@ -1,9 +1,7 @@
 //! The counters and histograms that the driver maintains.
 
-use headroom_allocator_core::{
-    effect::{AgentOrder, Effect, FrameworkEvent},
-    tasks::{Reason, TaskState},
-};
+use headroom_allocator_core::effect::{AgentOrder, Effect, FrameworkEvent};
+use headroom_types::task_status::{Reason, TaskState};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{

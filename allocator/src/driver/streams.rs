@@ -8,8 +8,8 @@ use crate::driver::metrics::DriverMetrics;
 use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{AgentOrder, Dismissal, Effect, FrameworkEvent, StreamEnd},
-    ids::{AgentId, FrameworkId},
 };
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
     sync::Arc,

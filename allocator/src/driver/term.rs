@@ -131,10 +131,10 @@ mod tests {
     };
     use headroom_allocator_core::{
         command::AgentHello,
-        ids::AgentId,
         machine::{Machine, Settings},
         record::FORMAT,
     };
+    use headroom_types::ids::AgentId;
     use std::time::Duration;
 
     const AGENT: AgentId = AgentId::from_number(1);

@@ -4,10 +4,10 @@ use super::Jobs;
 use headroom_allocator_core::{
     machine::{Machine, Settings},
     record::{NotRestored, Record},
-    time::{Time, millis},
 };
 use headroom_jobs::{context::Now, engine::NamedFiles, limits::Limits};
 use headroom_server::{clock::since_1970, store::ObjectId};
+use headroom_types::time::{Time, millis};
 use serde::Serialize;
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
 //! `GetEnded` for jobs: their attempts, which every leader has.
 
 use crate::convert::task::{reason_out, state_out};
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::{
     attempt::Attempt,
     engine::Engine,
@@ -10,6 +9,7 @@ use headroom_jobs::{
     verdict::{Interruption, Verdict},
 };
 use headroom_proto::v1;
+use headroom_types::task_status::{Reason, TaskState};
 use std::cmp::Reverse;
 
 const CONTINUES: Verdict = Verdict::Interrupted(Interruption::Checkpoint);

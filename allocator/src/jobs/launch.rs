@@ -11,11 +11,9 @@ use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{LaunchOrder, OfferMade},
     machine::DEFAULT_REFUSAL,
-    ports::Ports,
 };
 use headroom_client::with_resources;
 use headroom_jobs::{
-    attempt::{FENCE_VARIABLE, RESTART_REASON_VARIABLE},
     context::{Peer, Peers, Rank, Start},
     engine::Engine,
     job::{Job, OutputPath},
@@ -35,6 +33,10 @@ use headroom_proto::{
 };
 use headroom_server::private_variables::TICKET_VARIABLE;
 use headroom_tls::Fingerprint;
+use headroom_types::{
+    ports::Ports,
+    task_variables::{FENCE_VARIABLE, RESTART_REASON_VARIABLE},
+};
 use prost::Message as _;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

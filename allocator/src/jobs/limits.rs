@@ -1,14 +1,12 @@
 //! Applies an operator's limits to a job, at each submission, update and retry.
 
 use super::spec::{task_in, task_out, template, time_limit};
-use headroom_allocator_core::{
-    machine::{Refusal, State},
-    time::millis,
-};
+use headroom_allocator_core::machine::{Refusal, State};
 use headroom_jobs::{
     job::Summary,
     spec::{Kind, TaskSpec},
 };
+use headroom_types::time::millis;
 use humantime::format_duration;
 
 /// Refuses tasks that ask for more resources or time than the job's owner may have. Batch tasks without a time limit get

@@ -6,14 +6,13 @@ mod users;
 pub(crate) use answer::{answer, sees_user};
 pub(crate) use users::{Load, loads};
 
-use headroom_allocator_core::{
-    frameworks::Framework, machine::State, queue::Queue, resources::Amounts, time::Time,
-};
+use headroom_allocator_core::{frameworks::Framework, machine::State, queue::Queue};
 use headroom_jobs::{
     context::Now,
     engine::Engine,
     job::{Backlog, Job},
 };
+use headroom_types::{resources::Amounts, time::Time};
 use std::collections::BTreeSet;
 
 /// A job or another framework with waiting tasks.

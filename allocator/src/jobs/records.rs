@@ -13,8 +13,7 @@ use crate::convert::{
     task::{reason_out, state_out, state_seen},
     time_use::time_use_in,
 };
-use headroom_allocator_core::tasks::Eviction;
-use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::TaskState};
+use headroom_allocator_core::machine::State;
 use headroom_client::exit_code;
 use headroom_jobs::{
     attempt::{Attempt, BatchTask, Cause, Container, Facts, MpiAbort, Usage},
@@ -26,6 +25,10 @@ use headroom_jobs::{
     verdict::{Interruption, Verdict},
 };
 use headroom_proto::v1;
+use headroom_types::{
+    ids::TaskHandle,
+    task_status::{Eviction, TaskState},
+};
 use prost::Message as _;
 use std::collections::BTreeSet;
 

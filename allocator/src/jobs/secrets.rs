@@ -7,14 +7,12 @@
 //! | the allocator dies after a launch order | the next one decrypts the value again for the orders that it sends |
 
 use crate::convert::{Wrong, at_most, wrong};
-use headroom_allocator_core::{
-    access::Access,
-    secrets::{MAX_SECRETS_OF_JOB, SealedSecret, SecretId, check_name},
-};
+use headroom_allocator_core::access::Access;
 use headroom_jobs::job::Summary;
 use headroom_proto::{jobs::SECRETS_VARIABLE, v1};
 use headroom_server::private_variables::OWN_SECRETS_VARIABLE;
 use headroom_tls::{Key, KeyError};
+use headroom_types::secrets::{MAX_SECRETS_OF_JOB, SealedSecret, SecretId, check_name};
 use std::collections::BTreeMap;
 use thiserror::Error;
 

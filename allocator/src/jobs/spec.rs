@@ -7,19 +7,16 @@ use crate::convert::{
     scheduler::framework_in,
     wrong,
 };
-use headroom_allocator_core::{
-    command::{FrameworkInfo, TaskTerms},
-    names::shell_word,
-    time::millis,
-};
+use headroom_allocator_core::command::{FrameworkInfo, TaskTerms};
 use headroom_jobs::{
     engine::Submission,
-    indices::{Indices, MAX_TASKS, Range},
     job::{Dependency, Job, Summary},
     kinds::service::redeploy::{MAX_TASK_SPECS, Options},
     schedule::Schedule,
-    spec::{After, Apart, GangSpec, JobSpec, Kind, Milestone, Payload, ServiceSpec, TaskSpec},
-    spec::{CheckpointSpec, DeployPolicy},
+    spec::{
+        After, Apart, CheckpointSpec, DeployPolicy, GangSpec, JobSpec, Kind, Milestone, Payload,
+        ServiceSpec, TaskSpec,
+    },
 };
 use headroom_proto::{
     jobs::{
@@ -29,6 +26,11 @@ use headroom_proto::{
     v1,
 };
 use headroom_tls::Fingerprint;
+use headroom_types::{
+    indices::{Indices, MAX_TASKS, Range},
+    names::shell_word,
+    time::millis,
+};
 use prost::Message as _;
 use std::{collections::BTreeSet, time::Duration};
 

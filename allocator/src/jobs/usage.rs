@@ -1,13 +1,14 @@
 //! What the live jobs use, for metrics.
 
 use super::records::{job_out, state_of};
-use headroom_allocator_core::{machine::State, resources::Amounts};
+use headroom_allocator_core::machine::State;
 use headroom_jobs::{
     engine::{Engine, Viewer},
     job::Job,
     spec::Kind,
 };
 use headroom_proto::v1::{JobRecord, JobState};
+use headroom_types::resources::Amounts;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Batch jobs get metrics of their own at this age. Short ones would fill Prometheus with series.

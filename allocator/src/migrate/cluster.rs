@@ -2,11 +2,10 @@
 
 use super::{Values, damaged};
 use headroom_allocator_core::{
-    ids::FrameworkId,
     quota::Quota,
     record::{KnownAgent, NotRestored, Record},
-    resources::Amounts,
 };
+use headroom_types::{ids::FrameworkId, resources::Amounts};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, error::Error};

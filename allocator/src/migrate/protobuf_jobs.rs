@@ -13,10 +13,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use flate2::read::GzDecoder;
 use headroom_allocator_core::{
     command::FrameworkInfo,
-    ids::FrameworkId,
     record::{NotRestored, Record, Unreadable},
-    tasks::TaskState,
-    time::millis,
 };
 use headroom_jobs::{
     attempt::{Attempt, Usage},
@@ -32,6 +29,7 @@ use headroom_proto::{
     v1,
 };
 use headroom_server::{clock::since_1970, users};
+use headroom_types::{ids::FrameworkId, task_status::TaskState, time::millis};
 use nix::unistd::geteuid;
 use prost::Message as _;
 use std::{

@@ -20,14 +20,17 @@ use completed::EndedTasks;
 use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, LaunchOrder},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, State},
     record::Record,
     roles::RoleSlot,
-    tasks::{EndedTask, Task, TaskStatus},
+    tasks::{EndedTask, Task},
 };
 use headroom_server::clock::since_1970;
 use headroom_server::lending_report::recorder::Recorder;
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::TaskStatus,
+};
 use offers::Answer;
 use outcomes::Outcomes;
 use std::{
@@ -433,5 +436,5 @@ pub(crate) fn role_name(state: &State, slot: RoleSlot) -> Arc<str> {
 
 /// Milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    headroom_allocator_core::time::millis(since_1970())
+    headroom_types::time::millis(since_1970())
 }

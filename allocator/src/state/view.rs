@@ -4,10 +4,8 @@
 //! tables, but shares the tasks and their histories. Readers convert the view on their own threads.
 
 use crate::state::history::History;
-use headroom_allocator_core::{
-    machine::{Machine, State},
-    time::Time,
-};
+use headroom_allocator_core::machine::{Machine, State};
+use headroom_types::time::Time;
 
 /// The cluster at the end of one turn.
 #[derive(Debug)]

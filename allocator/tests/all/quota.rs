@@ -2,8 +2,8 @@
 
 use crate::support::{self, Server, config, hello, info, resources};
 use headroom_allocator::{Config, config::RoleConfig};
-use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{self, Limit, SetQuotaRequest};
+use headroom_types::resources::Amounts;
 
 fn limit(cpus: f64) -> Option<Limit> {
     Some(Limit { cpus: Some(cpus), memory_mib: Some(1_000.0), ..Default::default() })

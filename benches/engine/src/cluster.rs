@@ -5,12 +5,14 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{Effect, FrameworkEvent, OfferMade},
     epoch::Epoch,
-    ids::{self, AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Settings},
-    ports::Ports,
     record::Record,
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId, TaskHandle},
+    ports::Ports,
     resources::{Amounts, Resources},
-    tasks::TaskState,
+    task_status::TaskState,
     time::Time,
 };
 use std::{fmt, hint::black_box, sync::Arc, time::Duration};

@@ -6,10 +6,8 @@ use crate::{
     metric::Metrics,
     timing::Took,
 };
-use headroom_allocator_core::{
-    command::{Command, RequestedTask},
-    resources::Amounts,
-};
+use headroom_allocator_core::command::{Command, RequestedTask};
+use headroom_types::resources::Amounts;
 use std::time::Duration;
 
 const AGENTS: usize = 80;

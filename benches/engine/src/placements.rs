@@ -9,8 +9,10 @@ use crate::{
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect},
+};
+use headroom_types::{
     ids::{AgentId, TaskHandle},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 use std::time::Duration;
 

@@ -5,10 +5,8 @@ use crate::{
     metric::Metrics,
     timing::{median, timed},
 };
-use headroom_allocator_core::{
-    command::{AgentHello, Command, Want},
-    time::Time,
-};
+use headroom_allocator_core::command::{AgentHello, Command, Want};
+use headroom_types::time::Time;
 
 /// All agents have tasks, and two frameworks want one that has no place.
 fn cluster(shape: Shape) -> Result<Cluster, BenchError> {

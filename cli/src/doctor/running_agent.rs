@@ -6,8 +6,8 @@ use std::{
 };
 
 use headroom_agent::daemon::status;
-use headroom_allocator_core::explain::NO_CGROUPS;
 use headroom_proto::v1::{GuardResource, NodeReport};
+use headroom_types::report::NO_CGROUPS;
 
 use super::Finding;
 use crate::{protection, state_dirs::default_agent_dir};

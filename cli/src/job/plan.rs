@@ -1,7 +1,7 @@
 //! Prints a project: a line for each service, and below what the files say in vain.
 
-use headroom_allocator_core::resources::MIB;
 use headroom_compose::file::{Amounts, Condition, Ignored, Port, Project, Scale, Service};
+use headroom_types::resources::MIB;
 
 use crate::amount;
 use crate::output::{self, Output, Tone};

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use headroom_jobs::indices::Indices;
 use headroom_proto::jobs::INPUT_SCHEME;
 use headroom_proto::v1::{
     FrameworkInfo, GetJobRequest, Job, JobKind, JobState, JobTask, RetryJobRequest, Uri,
 };
 use headroom_server::registry_login;
+use headroom_types::indices::Indices;
 use serde_json::json;
 
 use super::change::with_services;

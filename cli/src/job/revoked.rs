@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use headroom_allocator_core::names::shell_word;
 use headroom_proto::v1::{CancelJobsRequest, Cluster, FrameworkState, TeardownFrameworkRequest};
+use headroom_types::names::shell_word;
 use serde::Serialize;
 use tonic::Code;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
-use headroom_allocator_core::authorize::Principal;
+use headroom_authorization::Principal;
 use headroom_client::{Allocators, NoLeader, Stream};
 use headroom_server::{connections::Connection, origin};
 use hyper::body::Incoming;

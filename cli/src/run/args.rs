@@ -2,6 +2,7 @@
 
 use super::{docker::DockerArgs, image::ImageArgs};
 use headroom_proto::jobs::{MANAGE_JOBS_VARIABLE, SECRETS_VARIABLE};
+use headroom_types::{indices::Indices, names::name_error};
 
 use crate::{
     amount::{Cpus, Memory},
@@ -11,8 +12,6 @@ use crate::{
     job::results::sandbox_path,
 };
 use clap::Args;
-use headroom_allocator_core::names::name_error;
-use headroom_jobs::indices::Indices;
 use headroom_proto::v1::{Constraint, Resources, Warning};
 use nix::sys::signal::Signal;
 use std::{path::PathBuf, time::Duration};

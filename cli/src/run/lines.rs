@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use headroom_jobs::indices::MAX_TASKS;
+use headroom_types::indices::MAX_TASKS;
 
 use crate::failure::Failure;
 

@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use csv::{ReaderBuilder, Trim};
-use headroom_jobs::{
-    indices::MAX_TASKS,
-    rows::{SEPARATOR, variable},
-};
+use headroom_jobs::rows::{SEPARATOR, variable};
 use headroom_proto::v1::Row;
+use headroom_types::indices::MAX_TASKS;
 
 use super::lines;
 use crate::failure::Failure;

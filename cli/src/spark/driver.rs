@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::process::{self, Command};
 use std::{env, io};
 
-use headroom_allocator_core::names::shell_word;
 use headroom_client::Allocators;
+use headroom_types::names::shell_word;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 

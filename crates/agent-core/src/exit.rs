@@ -5,7 +5,7 @@ use crate::{
     termination::{EndCause, Ending},
     unavailable::Absence,
 };
-use headroom_allocator_core::time_use::TimeUse;
+use headroom_types::time_use::TimeUse;
 use serde::{Deserialize, Serialize};
 
 /// The signal that cannot be caught.

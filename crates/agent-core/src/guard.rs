@@ -9,7 +9,7 @@ pub mod disk;
 pub mod latency;
 pub mod network;
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, time::Duration};
 

@@ -1,7 +1,7 @@
 //! What the agent remembers of a launch order, beside the container's own description.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use headroom_allocator_core::{
+use headroom_types::{
     reservation::Parts,
     resources::{Amounts, named::by_field},
 };

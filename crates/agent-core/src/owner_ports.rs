@@ -1,6 +1,6 @@
 //! Which ports of a node are reserved for its owners, and for how long.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -11,7 +11,7 @@ pub mod cpu_lists;
 mod memory;
 
 use crate::status_update::Kill;
-use headroom_allocator_core::{ids::TaskHandle, tasks::Reason, time::Time};
+use headroom_types::{ids::TaskHandle, task_status::Reason, time::Time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Thresholds and times for reclaiming.

@@ -6,7 +6,7 @@ use crate::{
     termination::EndCause,
 };
 use base64::engine::general_purpose::STANDARD as BASE64;
-use headroom_allocator_core::tasks::{CheckResult, Eviction, Reason, TaskState};
+use headroom_types::task_status::{CheckResult, Eviction, Reason, TaskState};
 use serde::{Deserialize, Serialize};
 
 /// One status, without its uuid.

@@ -5,7 +5,7 @@ use crate::{
     status_update::{Checked, Kill, StatusUpdate},
     update_queue::UpdateQueue,
 };
-use headroom_allocator_core::{tasks::TaskState, time::Time};
+use headroom_types::{task_status::TaskState, time::Time};
 use uuid::Uuid;
 
 /// Owners still get everything back within a second.

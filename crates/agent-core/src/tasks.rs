@@ -32,7 +32,7 @@ pub use input::{End, Input};
 
 use crate::task::{Place, Task};
 use executors::Executor;
-use headroom_allocator_core::{resources::Amounts, tasks::TaskState, time::Time};
+use headroom_types::{resources::Amounts, task_status::TaskState, time::Time};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

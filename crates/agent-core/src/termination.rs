@@ -2,7 +2,7 @@
 //!
 //! The supervisors of processes and of Docker containers both decide by this.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //! parallel phase does not hide a later one in which the task sleeps.
 
 use crate::exit::FinalUsage;
-use headroom_allocator_core::time_use::{TaskTotals, TimeUse};
+use headroom_types::time_use::{TaskTotals, TimeUse};
 use std::time::Duration;
 
 /// A task that is active for less of a step is idle. A JVM in a deadlock still has its timers.

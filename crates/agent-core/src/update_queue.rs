@@ -4,7 +4,7 @@
 //! oldest stored update again. The allocator and the framework know it by its uuid.
 
 use crate::status_update::StatusUpdate;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, time::Duration};
 use uuid::Uuid;
@@ -170,7 +170,7 @@ impl UpdateQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::tasks::{Reason, TaskState};
+    use headroom_types::task_status::{Reason, TaskState};
     use proptest::prelude::*;
 
     const SECOND: Duration = Duration::from_secs(1);

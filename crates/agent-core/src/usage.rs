@@ -3,7 +3,7 @@
 //! Counters are totals since some start, so a lost sample costs only resolution. If a counter has
 //! decreased, because its cgroup was created again, there is no rate for that step.
 
-use headroom_allocator_core::{command::Usage, time::Time};
+use headroom_types::{report::Usage, time::Time};
 
 /// Counters of one task or of a whole node. Fields are absent if not measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

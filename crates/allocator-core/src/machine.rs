@@ -38,12 +38,7 @@ pub use crate::model::{
 };
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, Ids, TaskHandle},
-        resources::Amounts,
-        slots::SlotSet,
-        time::Time,
-    },
+    collections::slots::SlotSet,
     machine::{
         cloned_agents::Copied,
         deadline::{Deadline, Deadlines},
@@ -56,6 +51,11 @@ use crate::{
         pending_reconciliation::PendingReconciliation, unreachable::Unreachable,
     },
     policy::{fairness::Orders, overcommit::STALE_STEPS, schedule::Cursor},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, Ids, TaskHandle},
+    resources::Amounts,
+    time::Time,
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -298,7 +298,7 @@ impl Machine {
             Command::RegistryWritable(writable) => self.registry_writable(now, writable, effects),
             Command::Step => self.step(now, effects),
             Command::Move(task) => {
-                self.end_task(task, None, crate::model::tasks::Reason::Preempted, effects);
+                self.end_task(task, None, headroom_types::task_status::Reason::Preempted, effects);
                 Ok(Reply::Done)
             }
             Command::WorkSaved(task) => Ok(self.work_saved(task)),

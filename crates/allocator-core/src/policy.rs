@@ -1,8 +1,6 @@
 //! Who may get what. Each function reads the state and changes nothing but its own order.
 
-pub mod acls;
 pub(crate) mod admission;
-pub mod authorize;
 pub(crate) mod eligibility;
 pub mod explain;
 pub(crate) mod fair_shares;

@@ -1,11 +1,11 @@
 //! The tasks that a project's services become.
 
 use crate::file::{Condition, Project, RestartWhen, Scale, Service};
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{
     After, Apart, Command, Container, DeployPolicy, DockerContainer, Job, JobTask, Milestone,
     Resources, TaskInfo, Wanted, container::Kind,
 };
+use headroom_types::resources::MIB;
 
 use super::spreading::{self, Spread};
 use super::{container, health, instance, process};

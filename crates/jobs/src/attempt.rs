@@ -6,19 +6,14 @@ use crate::{
     stored::Stored,
     verdict::{Interruption, Verdict},
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
-    tasks::{Eviction, Reason, TaskState},
+    task_status::{Eviction, Reason, TaskState},
     time_use::TimeUse,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
-
-/// Tells a task that has its job's variables why it starts again.
-pub const RESTART_REASON_VARIABLE: &str = "HEADROOM_RESTART_REASON";
-/// Is set for such a task if an earlier start may still run on a node that is cut off.
-pub const FENCE_VARIABLE: &str = "HEADROOM_FENCE";
 
 /// Attempts in one record. The last record is written again for each exit.
 const SEGMENT: usize = 32;

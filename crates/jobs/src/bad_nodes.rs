@@ -7,7 +7,7 @@ use crate::{
     attempt::{Attempt, Cause},
     verdict::{Failure, Interruption, Verdict},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 
 /// A node is suspect after so many failures in a row: if it has never finished a task of the job, and if it has.
@@ -201,7 +201,7 @@ impl NodeRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{ids::FrameworkId, tasks::TaskState};
+    use headroom_types::{ids::FrameworkId, task_status::TaskState};
 
     /// The nodes that are set aside, and until which second. An exit takes a second.
     fn set_aside(exits: &[(&str, Verdict, usize)]) -> Vec<(String, u64)> {

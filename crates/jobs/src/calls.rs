@@ -20,7 +20,7 @@ use crate::{
     job::pool::{Demand, FailedWorker, WorkerId, Workers},
     verdict::{self, Interruption, Verdict},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use health::Health;
 use interruptions::Interruptions;
 use messages::bytes_of;

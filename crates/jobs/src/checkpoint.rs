@@ -9,7 +9,7 @@ use crate::{
     stored::Archive,
     verdict::{Failure, Interruption, Verdict},
 };
-use headroom_allocator_core::ids::{AgentId, TaskHandle};
+use headroom_types::ids::{AgentId, TaskHandle};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -216,7 +216,7 @@ impl Checkpoints {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{ids::FrameworkId, tasks::TaskState};
+    use headroom_types::{ids::FrameworkId, task_status::TaskState};
 
     /// Their IDs count from 0.
     fn with_open_files(counts: &[u32]) -> Checkpoints {

@@ -9,11 +9,9 @@ use crate::{
 use headroom_allocator_core::{
     command::Command,
     effect::OfferMade,
-    ids::AgentId,
     machine::{Machine, State},
-    resources::Resources,
-    time::Time,
 };
+use headroom_types::{ids::AgentId, resources::Resources, time::Time};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -25,9 +25,8 @@ use crate::{
     spec::Apart,
     task::{Outcome, Stop},
 };
-use headroom_allocator_core::{
-    command::Command, frameworks::Framework, tasks::TaskState, time::Time,
-};
+use headroom_allocator_core::{command::Command, frameworks::Framework};
+use headroom_types::{task_status::TaskState, time::Time};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Returns when the next turn is due if nothing happens.

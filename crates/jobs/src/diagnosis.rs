@@ -1,6 +1,6 @@
 //! Names the main cause of a slow attempt, and what to change. A healthy one gets no advice.
 
-use headroom_allocator_core::time_use::TimeUse;
+use headroom_types::time_use::TimeUse;
 use std::time::Duration;
 
 /// Nobody minds how a shorter time is spent.

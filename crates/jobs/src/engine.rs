@@ -35,10 +35,13 @@ use crate::{
 };
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect, Fact, FrameworkEvent},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, State},
     record::Record,
-    tasks::{Reason, Task, TaskState, TaskStatus},
+    tasks::Task,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{

@@ -4,7 +4,7 @@
 //! after a day of running. It is stored, so a jump between two leaders counts too. A long downtime looks the same, and
 //! only delays expiry.
 
-use headroom_allocator_core::time::{Time, millis};
+use headroom_types::time::{Time, millis};
 use serde::{Deserialize, Serialize};
 
 const MAX_DRIFT_MS: u64 = 3_600_000;

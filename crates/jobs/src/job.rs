@@ -32,11 +32,10 @@ use crate::{
     spec::{After, JobSpec, Milestone, TaskSpec},
     task::{Outcome, Phase, Stage, Task, Tasks},
 };
-use headroom_allocator_core::{
-    command::ImageKey,
-    command::Want,
-    effect::OfferMade,
+use headroom_allocator_core::{command::Want, effect::OfferMade};
+use headroom_types::{
     ids::{AgentId, FrameworkId, TaskHandle},
+    report::ImageKey,
     resources::Amounts,
     time::Time,
 };
@@ -256,8 +255,8 @@ impl Job {
 
     /// What decides whether the token of a job opens this one.
     #[must_use]
-    pub fn lineage(&self) -> headroom_allocator_core::authorize::Lineage {
-        headroom_allocator_core::authorize::Lineage {
+    pub fn lineage(&self) -> headroom_authorization::Lineage {
+        headroom_authorization::Lineage {
             job: Some(self.number()),
             framework: self.framework,
             parent_job: self.summary().parent_job,

@@ -7,7 +7,7 @@ use crate::{
     spec::TaskSpec,
     verdict::{Cancellation, Failure, Interruption, Verdict},
 };
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use headroom_types::task_status::{Reason, TaskState};
 
 /// What the job knows besides the node's report.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,8 +1,8 @@
 //! Chooses the ports of lent tasks. Lent offers have none, so they come from a range of their own.
 
-use headroom_allocator_core::{
+use headroom_allocator_core::machine::State;
+use headroom_types::{
     ids::AgentId,
-    machine::State,
     ports::{LENT_PORTS, Ports},
 };
 

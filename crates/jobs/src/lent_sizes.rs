@@ -17,11 +17,14 @@ use crate::{
 };
 use headroom_allocator_core::{
     MEMORY_WINDOW,
-    command::{Command, TaskUsage, Usage},
+    command::Command,
     effect::OfferMade,
     request::{Nodes, Request},
+};
+use headroom_types::{
+    report::{TaskUsage, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
 };
 use std::{sync::Arc, time::Duration};
 

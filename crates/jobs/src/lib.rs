@@ -18,7 +18,6 @@ pub mod engine;
 pub mod error;
 pub mod exit_wording;
 mod expiry;
-pub mod indices;
 pub mod interruptions;
 pub mod job;
 mod judge;

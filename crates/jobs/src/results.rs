@@ -12,9 +12,9 @@ use crate::{
     spec::TaskSpec,
     stored::{Archive, Reupload},
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, FrameworkId, TaskHandle},
-    tasks::TaskState,
+    task_status::TaskState,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

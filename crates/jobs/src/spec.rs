@@ -1,8 +1,8 @@
 //! What a user has asked for. It is stored once, and only a user's change or a rollback replaces it.
 
-use crate::{indices::Indices, sparse::is_default};
+use crate::sparse::is_default;
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::{indices::Indices, resources::Amounts};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use std::{ops::Range, sync::Arc};
 

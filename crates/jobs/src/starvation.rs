@@ -4,9 +4,9 @@
 //! its last checkpoint would, as in the ski rental problem. The constants are from `headroom simulate long-jobs`.
 
 use crate::spec::TaskSpec;
-use headroom_allocator_core::{
-    command::TaskUsage,
+use headroom_types::{
     ids::{AgentId, TaskHandle},
+    report::TaskUsage,
     resources::Amounts,
     time::Time,
 };

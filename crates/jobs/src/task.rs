@@ -2,10 +2,10 @@
 
 use crate::sparse::is_default;
 use crate::{checkpoint::Checkpoints, interruptions::Interruptions, spec::TaskSpec};
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, TaskHandle},
     resources::Amounts,
-    tasks::{Eviction, Reason},
+    task_status::{Eviction, Reason},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

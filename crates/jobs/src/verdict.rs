@@ -1,6 +1,6 @@
 //! What an attempt's exit means for its task. The module `judge` decides that, and `exit_wording` words it.
 
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use headroom_types::task_status::{Reason, TaskState};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

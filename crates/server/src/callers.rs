@@ -14,7 +14,7 @@ mod sock_diag;
 
 use crate::users;
 use cgroups::TaskCgroups;
-use headroom_allocator_core::authorize::{Principal, User};
+use headroom_authorization::{Principal, User};
 use nix::unistd::geteuid;
 use std::{
     net::SocketAddr,

@@ -1,16 +1,16 @@
 //! The core's values in the messages of both daemons. Each daemon reads messages itself: it trusts them
 //! more or less.
 
-use headroom_allocator_core::{
-    command::Usage,
+use headroom_proto::v1::{self, check_status::Kind as Found};
+use headroom_types::{
     forecast::{DayPeak, Quality, Resource, Warmup},
+    report::Usage,
     reservation::{Kind, Parts, Reservation},
     resources::{Amounts, Resources},
-    tasks::CheckResult,
+    task_status::CheckResult,
     time::millis,
     time_use::{TaskTotals, TimeUse},
 };
-use headroom_proto::v1::{self, check_status::Kind as Found};
 
 pub fn resources_out(resources: &Resources) -> v1::Resources {
     let ports = resources.ports.ranges().iter();

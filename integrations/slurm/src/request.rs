@@ -16,7 +16,7 @@ use crate::{
         values::{parse_memory_mib, parse_signal},
     },
 };
-use headroom_jobs::indices::Indices;
+use headroom_types::indices::Indices;
 
 /// The options of both commands.
 pub(crate) const APPLIED: Table = "

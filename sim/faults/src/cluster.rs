@@ -43,7 +43,7 @@ use ensemble::Ensemble;
 use environment::{Environment, Happening, Who};
 use framework::Framework;
 use gang::GangFramework;
-use headroom_allocator_core::{
+use headroom_types::{
     ports::Ports,
     resources::{Amounts, Resources},
 };

@@ -1,13 +1,16 @@
 //! An agent as the core sees it. It repeats each update until that is acknowledged.
 
 use headroom_allocator_core::{
-    command::{AgentHello, AgentReport, Command, HeldTask, TaskUsage},
+    command::{AgentHello, Command, HeldTask},
     effect::{AgentOrder, LaunchOrder},
-    ids::{AgentId, TaskHandle},
-    resources::Amounts,
-    tasks::{CheckResult, Reason, TaskState, TaskStatus},
 };
 use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, FailureCause, TaskInfo};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    report::{AgentReport, TaskUsage},
+    resources::Amounts,
+    task_status::{CheckResult, Reason, TaskState, TaskStatus},
+};
 use prost::Message as _;
 use std::{
     collections::{BTreeMap, VecDeque},

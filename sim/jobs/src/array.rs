@@ -2,8 +2,8 @@
 
 use crate::{Planted, Violation, agent::BRIEF, descriptions, world::World};
 use headroom_allocator::jobs::records;
-use headroom_allocator_core::resources::Amounts;
 use headroom_proto::v1::{TaskRecord, TaskState};
+use headroom_types::resources::Amounts;
 use std::{collections::BTreeSet, time::Duration};
 
 const LONGEST: Duration = Duration::from_secs(600);

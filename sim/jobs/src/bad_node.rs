@@ -6,9 +6,9 @@ use crate::{
     descriptions,
     world::World,
 };
-use headroom_allocator_core::{resources::Amounts, time::Time};
 use headroom_jobs::{job::Job, task::Outcome};
 use headroom_proto::v1::{FailureCause, JobTask};
+use headroom_types::{resources::Amounts, time::Time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Leaders die for so long.

@@ -7,16 +7,16 @@
 //! | a link, for so long that its tasks are lost | the node still uploads for attempts that are superseded; that is ignored |
 
 use crate::{Planted, Violation, descriptions, leader::AGENT_TIMEOUT, world::World};
-use headroom_allocator_core::{
-    ids::TaskHandle,
-    resources::Amounts,
-    tasks::{Reason, TaskState},
-};
 use headroom_jobs::{
     engine::{Packed, Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
 };
 use headroom_proto::v1::{Checkpointing, FrameworkInfo, JobTask};
+use headroom_types::{
+    ids::TaskHandle,
+    resources::Amounts,
+    task_status::{Reason, TaskState},
+};
 use std::{collections::BTreeMap, time::Duration};
 
 const TASKS: u32 = 6;

@@ -1,10 +1,10 @@
 //! The jobs of the simulations, as the command line sends them.
 
-use headroom_allocator_core::ids::FrameworkId;
 use headroom_proto::v1::{
     Apart, Check, Command, Container, DockerContainer, FrameworkInfo, Job, JobTask, Overlap,
     Resources, ServiceInstance, TaskInfo, Wanted, check::Kind, container,
 };
+use headroom_types::ids::FrameworkId;
 
 pub(crate) fn framework(id: Option<FrameworkId>, tasks: Vec<JobTask>) -> FrameworkInfo {
     FrameworkInfo {

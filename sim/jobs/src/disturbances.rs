@@ -9,14 +9,14 @@ mod workload;
 
 use crate::{Planted, Violation, agent::BRIEF, world::World};
 pub(crate) use disturbance::Disturbance;
-use headroom_allocator_core::{
-    command::Command,
-    ids::{FrameworkId, TaskHandle},
-    resources::Amounts,
-};
+use headroom_allocator_core::command::Command;
 use headroom_jobs::{
     engine::{Packed, Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
+};
+use headroom_types::{
+    ids::{FrameworkId, TaskHandle},
+    resources::Amounts,
 };
 use std::{collections::BTreeMap, time::Duration};
 pub(crate) use workload::JobKind;

@@ -11,17 +11,17 @@ use crate::{
     descriptions,
     world::World,
 };
-use headroom_allocator_core::{
-    command::{AgentReport, TaskUsage, Usage},
-    resources::Amounts,
-    tasks::TaskState,
-};
 use headroom_jobs::{
     engine::{Explanation, Retry, Selected, Uploaded},
     job::{Job, JobState},
     task::Outcome,
 };
 use headroom_proto::v1::{Checkpointing, EarlierJob, JobTask};
+use headroom_types::{
+    report::{AgentReport, TaskUsage, Usage},
+    resources::Amounts,
+    task_status::TaskState,
+};
 use std::time::Duration;
 
 fn world(agents: usize) -> World {

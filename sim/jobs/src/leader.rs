@@ -5,20 +5,22 @@ mod planted;
 use crate::{Planted, Violation, agent::Agent};
 use headroom_allocator::jobs::{Core, Jobs, submission};
 use headroom_allocator_core::{
-    authorize::Principal,
     command::Command,
     effect::{AgentOrder, Effect, Fact},
-    ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply, Settings},
     record::Record,
-    time::{Time, millis},
 };
+use headroom_authorization::Principal;
 use headroom_jobs::{
     context::Now,
     engine::{Returned, Viewer},
     limits::Limits,
 };
 use headroom_proto::v1;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    time::{Time, millis},
+};
 use std::{
     collections::BTreeMap,
     fmt::Debug,

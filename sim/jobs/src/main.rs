@@ -18,8 +18,8 @@ mod sizes;
 mod world;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use headroom_allocator_core::resources::Amounts;
 use headroom_sim::trace::{self, Format, Reading, Resource};
+use headroom_types::resources::Amounts;
 use services::Weather;
 use std::{
     error::Error,

@@ -17,10 +17,10 @@ use crate::{Planted, Violation, agent::Agent, world::World};
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
     command::Command,
-    resources::Amounts,
 };
 use headroom_jobs::{context::Now, job::Job, limits::Limits, spec::Kind};
 use headroom_sim::seed::Seed;
+use headroom_types::resources::Amounts;
 use model::Model;
 use std::time::Duration;
 use store::Store;

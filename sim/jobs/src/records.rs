@@ -7,8 +7,8 @@ mod model;
 
 use crate::{Planted, Violation, world::World};
 use client::Client;
-use headroom_allocator_core::resources::Amounts;
 use headroom_sim::seed::Seed;
+use headroom_types::resources::Amounts;
 use model::{Model, Specification};
 use std::time::Duration;
 

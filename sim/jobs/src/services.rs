@@ -10,9 +10,8 @@ use crate::{
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
     command::Command,
-    ids::FrameworkId,
-    resources::Amounts,
 };
+use headroom_types::{ids::FrameworkId, resources::Amounts};
 use std::{collections::BTreeMap, time::Duration};
 
 const INSTANCES: usize = 3;

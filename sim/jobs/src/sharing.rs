@@ -9,15 +9,15 @@
 //! | the first user's tasks may start only once | they are preempted all the same, and fail |
 
 use crate::{Planted, Violation, agent::STUBBORN, descriptions, world::World};
-use headroom_allocator_core::{
-    command::{AgentReport, Command, Usage},
-    effect::AgentOrder,
-    ids::{AgentId, FrameworkId, TaskHandle},
-    resources::Amounts,
-    tasks::{Reason, TaskState},
-};
+use headroom_allocator_core::{command::Command, effect::AgentOrder};
 use headroom_jobs::{engine::Selected, task::Outcome};
 use headroom_proto::v1::{FrameworkInfo, JobTask};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::{AgentReport, Usage},
+    resources::Amounts,
+    task_status::{Reason, TaskState},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

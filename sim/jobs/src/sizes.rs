@@ -7,10 +7,10 @@ use crate::{
     world::World,
 };
 use headroom_agent_core::forecast::{HeadroomSettings, NodeForecast, NodeTask};
-use headroom_allocator_core::{
-    command::Usage,
+use headroom_types::{
+    report::Usage,
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::time::Duration;

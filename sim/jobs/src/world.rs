@@ -1,11 +1,10 @@
 //! A leader and its agents, in steps of simulated time. A message takes one step.
 
 use crate::{Planted, Violation, agent::Agent, leader::Leader};
-use headroom_allocator_core::{
-    command::Command, ids::AgentId, machine::Refusal, resources::Amounts,
-};
+use headroom_allocator_core::{command::Command, machine::Refusal};
 use headroom_jobs::engine::{UploadOrder, Uploaded};
 use headroom_sim::seed::Seed;
+use headroom_types::{ids::AgentId, resources::Amounts};
 use std::time::{Duration, Instant};
 
 const REPORT: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 //! them together.
 
 use headroom_agent_core::forecast::{Predictor, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// A predictor for all machines. In each step the caller calls `observe` for each machine with

@@ -4,7 +4,7 @@
 use super::{Fleet, ForecastError, Placement, PresentTasks, oracle};
 use crate::trace::Trace;
 use headroom_agent_core::forecast::Step;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Maximum of machines x steps x horizons. A predictor needs half a GB for it.

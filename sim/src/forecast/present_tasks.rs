@@ -2,7 +2,7 @@
 
 use crate::trace::Trace;
 use headroom_agent_core::forecast::TaskSample;
-use headroom_allocator_core::ids::TaskHandle;
+use headroom_types::ids::TaskHandle;
 
 /// Iterates over the steps of one machine. The handle of a task is its number in the order of
 /// arrival.

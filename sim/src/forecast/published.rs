@@ -29,7 +29,7 @@ pub use vpa_like::VpaLike;
 mod tests {
     use super::*;
     use headroom_agent_core::forecast::{Predictor, Step, TaskSample};
-    use headroom_allocator_core::{ids::TaskHandle, time::Time};
+    use headroom_types::{ids::TaskHandle, time::Time};
     use proptest::prelude::*;
     use std::time::Duration;
 

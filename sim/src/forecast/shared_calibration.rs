@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use headroom_agent_core::forecast::{Calibrations, HeadroomSettings, MachineForecast, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// The forecasts of all machines, and their shared calibrations.

@@ -11,17 +11,19 @@ use headroom_agent_core::reclaim::Policy;
 use headroom_allocator_core::{
     command::Command,
     effect::AgentOrder,
-    ids::{AgentId, FrameworkId},
     machine::{Refusal, Settings},
-    resources::Amounts,
-    tasks::{Reason, TaskState},
-    time::millis,
 };
 use headroom_jobs::{
     engine::{Packed, UploadKind, Uploaded},
     limits::Limits,
     spec::{CheckpointSpec, TaskSpec},
     stored::Archive,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    resources::Amounts,
+    task_status::{Reason, TaskState},
+    time::millis,
 };
 use std::{collections::BTreeMap, time::Duration};
 

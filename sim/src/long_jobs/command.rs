@@ -7,7 +7,7 @@ use super::{
     summary::{Row, Summary},
 };
 use crate::seed::Seed;
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 use std::{io, time::Duration};
 
 /// Reads the trace, runs the simulation and prints the result.

@@ -2,7 +2,7 @@
 
 use super::arguments::{Arguments, Half};
 use crate::trace::{self, Reading, Resource, Series, TraceError};
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 use std::{collections::BTreeMap, time::Duration};
 
 /// A server is left out if the trace has less of it, in hundredths.

@@ -1,7 +1,7 @@
 //! The pods in the order of their arrival.
 
 use crate::{seed::Seed, trace::Pod};
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 
 /// A pod to place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Allocation metrics, by the requested share of the cluster's GPUs.
 
 use super::{Arrival, placer::Placer};
-use headroom_allocator_core::{machine::Refusal, resources::Amounts};
+use headroom_allocator_core::machine::Refusal;
+use headroom_types::resources::Amounts;
 use serde::Serialize;
 
 /// The rows to show, by the requested share of the cluster's GPUs in percent.

@@ -7,12 +7,10 @@ use headroom_allocator_core::{
     capability::Capabilities,
     command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{Effect, FrameworkEvent},
-    ids::AgentId,
     lending::LendingMode,
     machine::{Machine, Refusal, Reply, Settings},
-    resources::Amounts,
-    time::Time,
 };
+use headroom_types::{ids::AgentId, resources::Amounts, time::Time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Places pods that never end.

@@ -13,9 +13,11 @@ use headroom_agent_core::reclaim;
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo},
     effect::{AgentOrder, Effect, FrameworkEvent},
-    ids::{AgentId, FrameworkId, TaskHandle},
     lending::LendingMode,
     machine::{Machine, Refusal, Reply, Settings},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
     time::Time,
 };

@@ -5,9 +5,8 @@
 //! lent tasks to guaranteed resources.
 
 use super::policy::{Policy, REFUSAL, least_lent_milli};
-use headroom_allocator_core::{
-    command::Caller,
-    effect::OfferMade,
+use headroom_allocator_core::{command::Caller, effect::OfferMade};
+use headroom_types::{
     ids::{AgentId, OfferId},
     resources::Amounts,
 };

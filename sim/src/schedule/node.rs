@@ -12,9 +12,9 @@ use headroom_agent_core::{
     reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
     usage::{Sample, rates},
 };
-use headroom_allocator_core::{
-    command::{AgentReport, TaskUsage, Usage},
+use headroom_types::{
     ids::{AgentId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
     resources::Amounts,
     time::Time,
 };

@@ -1,8 +1,7 @@
 //! Records the history of each job, and sums over all steps.
 
-use headroom_allocator_core::{
-    command::AgentReport, ids::TaskHandle, ledger::Ledger, tasks::Reason,
-};
+use headroom_allocator_core::ledger::Ledger;
+use headroom_types::{ids::TaskHandle, report::AgentReport, task_status::Reason};
 use std::collections::BTreeMap;
 
 /// The history of one job.

@@ -4,7 +4,7 @@ use super::{
     policy::Policy,
     workload::{Job, Profile},
 };
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 use std::{sync::Arc, time::Duration};
 
 /// Memory of a simulated node as the core sees it. It is independent of the trace's unit, because

@@ -8,7 +8,8 @@ use crate::{
     },
     trace::{Format, Reading, Resource},
 };
-use headroom_allocator_core::{machine::Refusal, resources::Amounts};
+use headroom_allocator_core::machine::Refusal;
+use headroom_types::resources::Amounts;
 use std::{io, path::PathBuf, time::Duration};
 use thiserror::Error;
 

@@ -12,12 +12,14 @@ use crate::{
 use headroom_allocator_core::{
     command::Command,
     effect::AgentOrder,
-    ids::{AgentId, FrameworkId},
     machine::{Refusal, Settings},
-    resources::Amounts,
-    tasks::{Reason, TaskState},
 };
 use headroom_jobs::{limits::Limits, spec::TaskSpec};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    resources::Amounts,
+    task_status::{Reason, TaskState},
+};
 use std::{collections::BTreeMap, time::Duration};
 
 /// What `headroom run` requests for a job that names no memory.

@@ -5,9 +5,9 @@ use headroom_agent_core::{
     latecomers,
     reclaim::{Action, LentTask, Policy, Reclaimer, Signals},
 };
-use headroom_allocator_core::{
-    command::{AgentReport, TaskUsage, Usage},
+use headroom_types::{
     ids::TaskHandle,
+    report::{AgentReport, TaskUsage, Usage},
     resources::Amounts,
     time::Time,
 };

@@ -1,11 +1,8 @@
 //! The notations in a job's description: array indices, schedules, placeholders and the names of images.
 #![no_main]
 
-use headroom_jobs::{
-    indices::{Indices, MAX_TASKS},
-    rows,
-    schedule::Schedule,
-};
+use headroom_types::indices::{Indices, MAX_TASKS};
+use headroom_jobs::{rows, schedule::Schedule};
 use headroom_proto::images::{Reference, key_of};
 use libfuzzer_sys::fuzz_target;
 

@@ -19,7 +19,7 @@ use crate::{
     },
 };
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{
     sync::{Arc, Mutex, Weak},
     thread::{self, JoinHandle},

@@ -10,7 +10,7 @@ use crate::{
     sys::{clock::now, mutex::lock},
 };
 use headroom_agent_core::guard::disk::{Rate, pace::Pace};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{
     fs::File,
     path::PathBuf,

@@ -8,7 +8,7 @@ use crate::{
     sys::{clock::now, mutex::lock, parse::value_of},
 };
 use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},

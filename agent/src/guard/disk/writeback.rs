@@ -15,8 +15,8 @@ use crate::sys::{
     mutex::lock,
 };
 use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
-use headroom_allocator_core::time::Time;
 use headroom_server::clock::since_1970;
+use headroom_types::time::Time;
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, fstatfs};
 use std::{
     collections::{BTreeMap, BTreeSet},

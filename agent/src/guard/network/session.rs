@@ -13,7 +13,7 @@ use headroom_agent_core::guard::{
     },
 };
 use headroom_agent_ebpf::network::{PATHS, PEER_SLOTS, Pace, RECEIVED, SENT, SocketClass, Traffic};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{collections::BTreeSet, io, sync::Mutex, thread::sleep, time::Duration};
 use tracing::info;
 

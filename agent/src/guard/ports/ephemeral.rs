@@ -6,7 +6,7 @@ use crate::{
     runtime::supervisor::boot_id,
     state::checkpoint::{self, CheckpointError},
 };
-use headroom_allocator_core::ports::Ports;
+use headroom_types::ports::Ports;
 use serde::{Deserialize, Serialize};
 use std::{fs, io, ops::RangeInclusive, path::Path};
 use thiserror::Error;

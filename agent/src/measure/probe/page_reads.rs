@@ -2,7 +2,7 @@
 
 use aya::{Btf, Ebpf, programs::ProgramError};
 use headroom_agent_ebpf::row::{PAGE_ROWS, PageRow};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 
 use super::{error::LoadError, mapped::Mapped, object};
 use crate::{measure::files::memory_info, sys::memory::page_bytes};

@@ -10,8 +10,8 @@ use headroom_agent_core::{
     owners::OwnerKind,
     usage::{Rates, Sample, milli_mib, rates},
 };
-use headroom_allocator_core::time::Time;
 use headroom_proto::v1 as wire;
+use headroom_types::time::Time;
 
 pub(super) struct OwnerMeter {
     pub(super) found: Found,

@@ -3,8 +3,8 @@
 
 use super::{Command, ContainerSpec, Layout, SupervisorSpec};
 use crate::sandbox::archive::Selection;
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1 as wire;
+use headroom_types::resources::MIB;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

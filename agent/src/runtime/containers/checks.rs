@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 use serde::{Deserialize, Serialize};
 
 use super::Command;

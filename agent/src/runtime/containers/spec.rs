@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
-use headroom_allocator_core::names::name_error;
+use headroom_types::names::name_error;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

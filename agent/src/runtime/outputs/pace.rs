@@ -7,7 +7,7 @@ use crate::{
     cgroup::GroupDir,
     sys::{clock::now, memory::shared_counter},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{
     fs,
     path::PathBuf,

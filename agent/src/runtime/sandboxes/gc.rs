@@ -5,7 +5,7 @@ use crate::{
     sandbox::removal::remove_tree_gently,
 };
 use headroom_agent_core::retention::{Deletion, Retention};
-use headroom_allocator_core::names::name_error;
+use headroom_types::names::name_error;
 use nix::sys::statvfs::statvfs;
 use std::{
     fs, io,

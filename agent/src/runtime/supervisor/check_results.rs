@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use headroom_agent_core::status_update::Checked;
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 
 use super::CHECKS_FILE;
 use crate::runtime::containers::{Check, HealthCheck, Monitoring, Tolerance};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 use nix::sys::wait::WaitStatus;
 use nix::unistd::Pid;
 

@@ -1,7 +1,7 @@
 //! What the processes of a task do, by proc_pid_stat(5) and proc_pid_wchan(5). It needs no tool in the task's image.
 
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{ProcessList, TaskProcess};
+use headroom_types::resources::MIB;
 use std::{
     fs::{self, File},
     io::Read as _,

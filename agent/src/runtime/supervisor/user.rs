@@ -4,7 +4,7 @@ use std::ffi::CString;
 
 use crate::runtime::containers::ContainerSpec;
 use headroom_agent_core::failure::FailureCause;
-use headroom_allocator_core::access::PERSON_UIDS;
+use headroom_authorization::grant::PERSON_UIDS;
 use nix::unistd::{
     Gid, Group, Uid, User, geteuid, getgrouplist, getgroups, setgroups, setresgid, setresuid,
 };

@@ -9,6 +9,7 @@ mod requirements;
 
 use crate::runtime::containers::Layout;
 use headroom_server::isolation_hint::follow_program;
+use headroom_types::time::Time;
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
@@ -21,7 +22,6 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     termination::{EndCause, Ending},
 };
-use headroom_allocator_core::time::Time;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;

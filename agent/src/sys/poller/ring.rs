@@ -2,7 +2,7 @@
 
 use super::sleep_on;
 use crate::sys::clock::now;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use io_uring::{IoUring, opcode, squeue::Entry, types};
 use nix::poll::{PollFd, PollFlags};
 use std::{

@@ -22,7 +22,7 @@ use headroom_agent_core::{
     failure::FailureCause,
     status_update::Kill,
 };
-use headroom_allocator_core::tasks::{Eviction, Reason};
+use headroom_types::task_status::{Eviction, Reason};
 use std::{
     collections::BTreeMap,
     fs, io,

@@ -2,7 +2,7 @@
 
 use super::{Health, MIB, list};
 use crate::tasks::Message;
-use headroom_allocator_core::command::GpuUsage;
+use headroom_types::report::GpuUsage;
 use nvml_wrapper::{Device, Nvml, enums::device::UsedGpuMemory};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::mpsc, time::sleep};

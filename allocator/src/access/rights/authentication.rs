@@ -6,10 +6,11 @@ use super::{
     rule_files::{Proof, Rules},
 };
 use axum::http::HeaderMap;
-use headroom_allocator_core::{
-    access::{ALL, Access, Grant, Holder},
+use headroom_allocator_core::access::{Access, Holder};
+use headroom_authorization::{
+    Denied, Named, Principal, User,
     acls::Acls,
-    authorize::{Denied, Named, Principal, User},
+    grant::{ALL, Grant},
 };
 use headroom_server::{connections::Peer, users};
 use std::sync::Arc;

@@ -1,12 +1,9 @@
 //! What an operator's change does to roles and principals, in the terms of Mesos' rules. The
 //! [entrance](super::middleware) has asked about all that has no name there.
 
-use headroom_allocator_core::{
-    acls::Act,
-    authorize::{Action, Denied, Object, Principal},
-    command::Command,
-    reservation::{Operation, Parts, Tag},
-};
+use headroom_allocator_core::command::Command;
+use headroom_authorization::{Action, Denied, Object, Principal, acls::Act};
+use headroom_types::reservation::{Operation, Parts, Tag};
 
 /// Whether the caller may change just this.
 pub(super) fn check(principal: &Principal, command: &Command) -> Result<(), Denied> {

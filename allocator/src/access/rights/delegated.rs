@@ -6,7 +6,7 @@ use super::{
     authentication::{by_name, complete, local_user},
     job_credentials::{narrow, scope_of},
 };
-use headroom_allocator_core::authorize::{JobScope, Named, Principal, User};
+use headroom_authorization::{JobScope, Named, Principal, User};
 use headroom_server::callers::Confinement;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! What somebody needs to enter a task, besides owning it.
 
 use super::{Rights, RightsError, launches, owners::Owned};
-use headroom_allocator_core::authorize::{Action, Denied};
+use headroom_authorization::{Action, Denied};
 use tokio::task::spawn_blocking;
 
 impl Rights {

@@ -10,10 +10,10 @@ use super::{
     own_user,
 };
 use axum::http::HeaderMap;
-use headroom_allocator_core::{
-    access::{ALL, Grant},
-    authorize::{JobScope, Lineage, Named, Principal, User},
-    machine::State,
+use headroom_allocator_core::machine::State;
+use headroom_authorization::{
+    JobScope, Lineage, Named, Principal, User,
+    grant::{ALL, Grant},
 };
 use headroom_jobs::{job::Job, spec::Kind};
 use headroom_server::connections::Peer;

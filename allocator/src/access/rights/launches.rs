@@ -4,9 +4,9 @@
 use super::uid_of;
 use headroom_allocator_core::{
     accept::{AcceptActions, RequestedTask},
-    authorize::{Account, Action, Denied, Principal},
     executor::Executor,
 };
+use headroom_authorization::{Account, Action, Denied, Principal};
 use headroom_proto::v1;
 use headroom_server::users;
 use prost::Message as _;
@@ -116,10 +116,7 @@ pub(super) fn run_as(principal: &Principal, name: &str) -> Result<(), Denied> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{
-        access::Grant,
-        authorize::{Named, User},
-    };
+    use headroom_authorization::{Named, User, grant::Grant};
 
     fn user(uid: u32) -> Principal {
         Principal::User(User { uid, name: uid.to_string(), ..User::default() })

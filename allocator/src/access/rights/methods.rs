@@ -2,10 +2,7 @@
 //! asked again where the object is known ([`super::commands`], [`super::Rights::own`]).
 
 use crate::convert::mesos::operator_table::PATHS;
-use headroom_allocator_core::{
-    acls::Act,
-    authorize::{Action, Object},
-};
+use headroom_authorization::{Action, Object, acls::Act};
 
 /// What the caller of a method needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,10 +17,8 @@ use axum::{
     middleware::{Next, from_fn, from_fn_with_state},
     response::Response,
 };
-use headroom_allocator_core::{
-    access::Access,
-    authorize::{Action, Denied, Principal},
-};
+use headroom_allocator_core::access::Access;
+use headroom_authorization::{Action, Denied, Principal};
 use headroom_server::{connections::Peer, log::AUDIT, origin};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;

@@ -2,12 +2,9 @@
 //! Mesos' rules allow it. As in Mesos, a framework writes its own name, and another name is refused.
 
 use super::commands::reserved;
-use headroom_allocator_core::{
-    accept::AcceptActions,
-    acls::Acls,
-    authorize::{Denied, Named, Object},
-    reservation::{Operation, Parts, Tag},
-};
+use headroom_allocator_core::accept::AcceptActions;
+use headroom_authorization::{Denied, Named, Object, acls::Acls};
+use headroom_types::reservation::{Operation, Parts, Tag};
 
 /// Checks the operations of a framework that has proved its name.
 pub(super) fn check(named: &Named, actions: &AcceptActions) -> Result<(), Denied> {
@@ -55,7 +52,7 @@ fn are_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{
+    use headroom_types::{
         reservation::{Part, Reservation, Volume},
         resources::{Amounts, Resources},
     };

@@ -5,14 +5,10 @@
 
 use super::uid_of;
 use crate::{convert::task_metadata, state::history::History};
-use headroom_allocator_core::{
-    authorize::{Lineage, Named, Principal},
-    command::FrameworkInfo,
-    ids::{FrameworkId, TaskHandle},
-    machine::State,
-    tasks::EndedTask,
-};
+use headroom_allocator_core::{command::FrameworkInfo, machine::State, tasks::EndedTask};
+use headroom_authorization::{Lineage, Named, Principal};
 use headroom_jobs::job::{Job, Summary};
+use headroom_types::ids::{FrameworkId, TaskHandle};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whose something is, as its description says.

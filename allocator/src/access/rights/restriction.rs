@@ -8,9 +8,9 @@ use super::{
 use crate::driver::CallError;
 use headroom_allocator_core::{
     accept::AcceptActions,
-    authorize::Denied,
     command::{Caller, Command},
 };
+use headroom_authorization::Denied;
 use headroom_server::store::ObjectId;
 use tokio::task::spawn_blocking;
 

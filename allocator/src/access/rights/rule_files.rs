@@ -10,7 +10,7 @@ mod tests;
 pub(crate) use json_file::FileProblem;
 
 use crate::config::Config;
-use headroom_allocator_core::acls::Acls;
+use headroom_authorization::acls::Acls;
 use headroom_server::{connections::Table, log};
 use headroom_tls::Fingerprint;
 use json_file::{Stamp, read, stamp, warn_of_readers};

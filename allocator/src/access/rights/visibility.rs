@@ -3,13 +3,10 @@
 
 use super::{Rights, owners};
 use crate::{driver::Driver, jobs::queue::sees_user};
-use headroom_allocator_core::{
-    acls::Act,
-    authorize::{Action, Object, Principal},
-    ids::FrameworkId,
-    machine::State,
-};
+use headroom_allocator_core::machine::State;
+use headroom_authorization::{Action, Object, Principal, acls::Act};
 use headroom_proto::v1;
+use headroom_types::ids::FrameworkId;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::task::spawn_blocking;
 use tonic::Status;

@@ -5,8 +5,8 @@ use super::{
     files::{FileError, READ_TIMEOUT, Reads},
 };
 use crate::{convert::agent::Introduction, driver::AgentLink};
-use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{self, allocator_message::Message as Out};
+use headroom_types::ids::AgentId;
 use prost::Message as _;
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,7 @@
 //! Requests for parts of agents' files, and the callers that wait for the answers.
 
-use headroom_allocator_core::ids::AgentId;
 use headroom_proto::v1::{FileChunk, allocator_message::Message as Out};
+use headroom_types::ids::AgentId;
 use std::{
     collections::BTreeMap,
     sync::{

@@ -6,7 +6,7 @@ use crate::{
     convert::{page_size, wrong},
     driver::Driver,
 };
-use headroom_allocator_core::authorize::{Action, Lineage};
+use headroom_authorization::{Action, Lineage};
 use headroom_jobs::{engine::Viewer, job::Summary};
 use headroom_proto::{events::check_filters, v1};
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Finds the events of nodes and their guards, by comparing samples.
 
-use headroom_allocator_core::{ids::AgentId, machine::State};
+use headroom_allocator_core::machine::State;
 use headroom_proto::{events as kinds, v1};
+use headroom_types::ids::AgentId;
 use prost::Message as _;
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -7,12 +7,12 @@ use super::{
     nodes::Candidate,
     resolver::answer_of,
 };
-use headroom_allocator_core::report::{ImageKey, ImageState};
 use headroom_proto::{
     images::key_of,
     v1::{self, ResolvedImage},
 };
 use headroom_server::store::ObjectId;
+use headroom_types::report::{ImageKey, ImageState};
 use std::{collections::BTreeSet, time::Instant};
 use tokio::sync::watch;
 use tracing::warn;

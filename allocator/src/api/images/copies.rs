@@ -1,10 +1,10 @@
 //! The copies of images that run or have ended, and when another one is due. It does no I/O.
 
-use headroom_allocator_core::ids::{AgentId, FrameworkId};
 use headroom_proto::{
     images::{registry_of, sha256_in},
     v1,
 };
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

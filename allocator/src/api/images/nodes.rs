@@ -1,10 +1,11 @@
 //! Which nodes may talk to a registry for a task, and which of them get its login. It does no I/O.
 
 use headroom_allocator_core::{
-    agent_status::Standing, agents::Agent, allowed_users::exclusion, command::FrameworkInfo,
-    constraint::Constraints, ids::AgentId, machine::State,
+    agent_status::Standing, agents::Agent, command::FrameworkInfo, constraint::Constraints,
+    machine::State,
 };
 use headroom_proto::v1;
+use headroom_types::{allowed_users::exclusion, ids::AgentId};
 use std::collections::BTreeMap;
 
 /// The nodes on which a task may run.

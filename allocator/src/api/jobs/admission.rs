@@ -16,17 +16,17 @@ use crate::{
 };
 use headroom_allocator_core::{
     accept::{AcceptActions, Placed},
-    authorize::{Denied, Lineage, Thing},
     command::FrameworkInfo,
-    ids::FrameworkId,
     machine::State,
 };
+use headroom_authorization::{Denied, Lineage, Thing};
 use headroom_client::with_resources;
 use headroom_jobs::{
     engine::{Submission, Viewer},
     kinds::service::redeploy::{self, Comparison},
 };
 use headroom_proto::v1::{self, allocator_message::Message};
+use headroom_types::ids::FrameworkId;
 use prost::Message as _;
 use std::sync::Arc;
 use tokio::{sync::mpsc, task::JoinSet};

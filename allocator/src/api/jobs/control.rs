@@ -6,7 +6,7 @@ use crate::{
     convert::task::grace_in,
     jobs::records::job_out,
 };
-use headroom_allocator_core::authorize::Thing;
+use headroom_authorization::Thing;
 use headroom_jobs::{
     engine::{Pause, Selected, Update},
     job::{Job, Summary},

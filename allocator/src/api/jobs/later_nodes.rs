@@ -16,10 +16,10 @@ use crate::{
     driver::{CallError, Driver},
     jobs::spec,
 };
-use headroom_allocator_core::ids::AgentId;
 use headroom_jobs::spec::JobSpec;
 use headroom_proto::{jobs::MAX_DIRECTORY_NODES, v1};
 use headroom_tls::{Fingerprint, Key};
+use headroom_types::ids::AgentId;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::interval};
 

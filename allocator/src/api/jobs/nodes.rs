@@ -7,11 +7,12 @@ use crate::{
     config::Partition,
     convert::{Wrong, amounts::amounts_out, at_most, millis, wrong},
 };
-use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State};
+use headroom_allocator_core::{agent_status::Standing, machine::State};
 use headroom_proto::{
     jobs::{MARKER_PREFIX, MAX_OTHER_DIRECTORIES},
     v1,
 };
+use headroom_types::ids::AgentId;
 use std::time::Duration;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::Status;

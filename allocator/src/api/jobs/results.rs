@@ -7,10 +7,11 @@ use crate::{
     convert::wrong,
     jobs::records::{attempt_out, origin_out},
 };
-use headroom_allocator_core::{authorize::Thing, ids::TaskHandle};
+use headroom_authorization::Thing;
 use headroom_jobs::job::Job;
 use headroom_proto::{jobs::INPUT_SCHEME, v1};
 use headroom_server::log::AUDIT;
+use headroom_types::ids::TaskHandle;
 use tonic::Status;
 use tracing::info;
 

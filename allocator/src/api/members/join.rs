@@ -5,12 +5,12 @@ use crate::access::now_s;
 use headroom_allocator_core::{
     access::{AccessChange, Credential, Guest, Holder, Joining},
     agent_status::Standing,
-    ids::AgentId,
 };
 use headroom_client::discovery::EnsembleUrl;
 use headroom_proto::v1;
 use headroom_server::{callers::canonical, connections::Peer, log::AUDIT};
 use headroom_tls::Fingerprint;
+use headroom_types::ids::AgentId;
 use std::net::SocketAddr;
 use tonic::{Request, Status};
 use tracing::info;

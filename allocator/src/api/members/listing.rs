@@ -1,7 +1,8 @@
 //! Members, people and tokens, as operators see them.
 
 use crate::convert::access::{grant_out, members_out};
-use headroom_allocator_core::access::{Access, Closing, Grant};
+use headroom_allocator_core::access::{Access, Closing};
+use headroom_authorization::grant::Grant;
 use headroom_proto::v1;
 use headroom_tls::Fingerprint;
 

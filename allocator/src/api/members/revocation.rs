@@ -4,9 +4,8 @@ use super::AccessService;
 use crate::access::now_s;
 use crate::convert::access::{credential_id, guest_name, members_out};
 use crate::convert::count;
-use headroom_allocator_core::access::{
-    Access, AccessChange, Credential, Grant, Guest, Holder, Revoked,
-};
+use headroom_allocator_core::access::{Access, AccessChange, Credential, Guest, Holder, Revoked};
+use headroom_authorization::grant::Grant;
 use headroom_proto::v1;
 use headroom_server::log::AUDIT;
 use std::time::{Duration, UNIX_EPOCH};

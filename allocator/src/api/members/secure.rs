@@ -18,12 +18,10 @@ use crate::{
     access::{rights::Rights, standby_keys},
     api::agents::Directory,
 };
-use headroom_allocator_core::{
-    access::{Access, AccessChange, Closing, Holder},
-    ids::AgentId,
-};
+use headroom_allocator_core::access::{Access, AccessChange, Closing, Holder};
 use headroom_proto::v1;
 use headroom_tls::Fingerprint;
+use headroom_types::ids::AgentId;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::Status;

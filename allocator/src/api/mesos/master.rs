@@ -2,8 +2,8 @@
 
 use crate::api::agents::Directory;
 use crate::convert::mesos::master::{master_info, pid};
-use headroom_allocator_core::ids::AgentId;
 use headroom_proto::mesos::v1::{Address, MasterInfo, Url, agent_info};
+use headroom_types::ids::AgentId;
 use std::net::SocketAddr;
 
 /// The port of Mesos' agents, reported for agents without an HTTP server.

@@ -41,7 +41,7 @@ use axum::{
     routing::post,
 };
 use files::Files;
-use headroom_allocator_core::authorize::{Action, Denied, Principal};
+use headroom_authorization::{Action, Denied, Principal};
 use headroom_server::clock::since_1970;
 use metrics::ProcessMetrics;
 use snapshot::Snapshot;

@@ -1,11 +1,5 @@
 //! Resources as Mesos writes them: an entry for each name, role and reservation.
 
-use headroom_allocator_core::{
-    kind::ResourceKind,
-    ports::{MAX_RANGES, Ports},
-    reservation::{Kind, Parts, Reservation, Tag, Volume},
-    resources::{Amounts, Resources},
-};
 use headroom_proto::mesos::v1::{
     Label, Labels, Resource,
     resource::{
@@ -13,6 +7,12 @@ use headroom_proto::mesos::v1::{
         reservation_info,
     },
     value, volume,
+};
+use headroom_types::{
+    kind::ResourceKind,
+    ports::{MAX_RANGES, Ports},
+    reservation::{Kind, Parts, Reservation, Tag, Volume},
+    resources::{Amounts, Resources},
 };
 
 const PORTS: &str = "ports";

@@ -37,15 +37,15 @@ use call::{InvalidCall, commands_in};
 use event::EventEncoder;
 use framework::framework_in;
 use headroom_allocator_core::{
-    authorize::Denied,
     command::Caller,
-    ids::FrameworkId,
     machine::{Refusal, Reply},
 };
+use headroom_authorization::Denied;
 use headroom_proto::mesos::v1::{
     self,
     scheduler::{Call, call::Type},
 };
+use headroom_types::ids::FrameworkId;
 use sessions::{STREAM_ID, Sessions, Stream, WRONG_STREAM};
 use std::{
     convert::Infallible,

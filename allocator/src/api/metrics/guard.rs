@@ -3,8 +3,9 @@
 use super::registry::Registry;
 use super::series::{Metric, counters, gauges};
 use crate::convert::guard::guard_for;
-use headroom_allocator_core::{machine::State, resources::MIB};
+use headroom_allocator_core::machine::State;
 use headroom_proto::v1::{GuardCount, GuardLimit, GuardResource};
+use headroom_types::resources::MIB;
 use prometheus_client::encoding::EncodeLabelSet;
 
 /// Maximum number of limits, and of counts. Those of later nodes are left out.

@@ -9,8 +9,8 @@ use crate::{
     api::events::{WebhookStatus, Webhooks},
     jobs::usage::{JobUsage, JobsUsage},
 };
-use headroom_allocator_core::resources::MIB;
 use headroom_proto::v1::{JobCounts, JobState};
+use headroom_types::resources::MIB;
 use prometheus_client::encoding::EncodeLabelSet;
 use std::{
     collections::BTreeMap,

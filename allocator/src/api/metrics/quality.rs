@@ -3,11 +3,8 @@
 
 use super::FloatGauge;
 use super::registry::Registry;
-use headroom_allocator_core::{
-    agents::Agent,
-    forecast::{Accuracy, Quality, Resource},
-    machine::State,
-};
+use headroom_allocator_core::{agents::Agent, machine::State};
+use headroom_types::forecast::{Accuracy, Quality, Resource};
 use prometheus_client::{encoding::EncodeLabelSet, metrics::family::Family};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

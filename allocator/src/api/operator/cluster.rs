@@ -23,19 +23,14 @@ use crate::{
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
     agents::Agent,
-    command::Usage,
     executor::Kind,
-    explain::NO_CGROUPS,
     frameworks::Framework,
-    ids::AgentId,
     ledger::Ledger,
     lending::LendingMode,
     losses::LossLimit,
     machine::State,
-    resources::Amounts,
     roles::Role,
-    tasks::{EndedTask, MAX_ENDED, Task, TaskStatus},
-    time::Time,
+    tasks::{EndedTask, MAX_ENDED, Task},
     wants::Wants,
 };
 use headroom_jobs::{
@@ -43,6 +38,13 @@ use headroom_jobs::{
     engine::{Engine, Explanation, Selected, Viewer},
 };
 use headroom_proto::{jobs::SANDBOX_ACCESS, v1};
+use headroom_types::{
+    ids::AgentId,
+    report::{NO_CGROUPS, Usage},
+    resources::Amounts,
+    task_status::TaskStatus,
+    time::Time,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Maximum number of warnings of one kind. The others are only counted.

@@ -2,7 +2,7 @@
 
 use super::OperatorService;
 use crate::{access::rights::Rights, convert::wrong};
-use headroom_allocator_core::authorize::Thing;
+use headroom_authorization::Thing;
 use headroom_proto::v1::{self, allocator_message::Message, exec_input::Input, exec_start::Action};
 use headroom_server::log::AUDIT;
 use prost::Message as _;

@@ -10,8 +10,9 @@ use crate::{
     driver::Driver,
     state::history::{History, TaskHistory},
 };
-use headroom_allocator_core::{machine::State, tasks::TaskStatus, time::Time};
+use headroom_allocator_core::machine::State;
 use headroom_proto::v1;
+use headroom_types::{task_status::TaskStatus, time::Time};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};

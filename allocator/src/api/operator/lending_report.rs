@@ -9,13 +9,8 @@ use crate::{
     driver::Driver,
     state::history::{History, now_ms},
 };
-use headroom_allocator_core::{
-    agents::Agent,
-    authorize::{Action, Principal},
-    machine::State,
-    tasks::Task,
-    time::{Time, millis},
-};
+use headroom_allocator_core::{agents::Agent, machine::State, tasks::Task};
+use headroom_authorization::{Action, Principal};
 use headroom_proto::v1;
 use headroom_server::lending_report::{
     counter::{HOUR_MS, Phase, Reading, Subject},
@@ -23,6 +18,7 @@ use headroom_server::lending_report::{
     store::{MAX_AGE_MS, MAX_REPORT_DAYS},
     summary::Summary,
 };
+use headroom_types::time::{Time, millis};
 use std::time::Duration;
 use tonic::Status;
 

@@ -18,16 +18,16 @@ use crate::{
     driver::CallError,
     state::{history::History, view::View},
 };
-use headroom_allocator_core::{
-    authorize::Thing,
-    ids::{AgentId, FrameworkId, TaskHandle},
-    machine::State,
-    tasks::{EndedTask, TaskState, TaskStatus},
-};
+use headroom_allocator_core::{machine::State, tasks::EndedTask};
+use headroom_authorization::Thing;
 use headroom_jobs::stored::{Archive, Stored, StoredOutput};
 use headroom_proto::{
     jobs::{MAX_LOG_READ_BYTES, MAX_LOG_READS},
     v1,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::{TaskState, TaskStatus},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{

@@ -2,12 +2,12 @@
 
 use crate::{access::rights::owners::Owned, state::history::History};
 use headroom_allocator_core::{
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::State,
     tasks::{EndedTask, Task},
 };
 use headroom_jobs::task::Phase;
 use headroom_jobs::{engine::Engine, job::Job};
+use headroom_types::ids::{AgentId, FrameworkId, TaskHandle};
 use std::sync::Arc;
 use tonic::Status;
 

@@ -6,7 +6,7 @@ use crate::{
     jobs::queue::{self, Load, sees_user},
     state::history::now_ms,
 };
-use headroom_allocator_core::{authorize::Action, time::Time};
+use headroom_authorization::Action;
 use headroom_jobs::engine::Viewer;
 use headroom_proto::v1;
 use headroom_server::lending_report::{
@@ -14,6 +14,7 @@ use headroom_server::lending_report::{
     recorder::Recorder,
     user_hours::{Sample, UserTotals},
 };
+use headroom_types::time::Time;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 use tonic::Status;

@@ -6,10 +6,10 @@ use headroom_allocator_core::{
     frameworks::Framework,
     machine::State,
     seat::Seat,
-    time::Time,
     wants::{Wanted, Wants},
 };
 use headroom_proto::v1;
+use headroom_types::time::Time;
 use tonic::Status;
 
 /// Waiting tasks are listed: at most.

@@ -6,15 +6,14 @@ use crate::{
 };
 use headroom_allocator_core::{
     explain::{Visibility, Why},
-    ids::FrameworkId,
     machine::State,
-    time::Time,
 };
 use headroom_jobs::{
     context::Now,
     engine::{Engine, Explanation, ResolveError, Selected, Viewer},
 };
 use headroom_proto::{jobs::job_name, v1};
+use headroom_types::{ids::FrameworkId, time::Time};
 use tokio::task::spawn_blocking;
 use tonic::Status;
 

@@ -2,8 +2,8 @@
 
 use super::{Pool, Pools, State, is_cancelled, lock, stopping};
 use crate::jobs::records::exit_code_of;
-use headroom_allocator_core::time::Time;
 use headroom_jobs::{job::Job, job::pool::Workers};
+use headroom_types::time::Time;
 use std::{
     sync::Arc,
     time::{Duration, Instant},

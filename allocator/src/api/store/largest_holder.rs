@@ -2,8 +2,8 @@
 
 use super::{FileStore, index::Medium, quota::Purpose};
 use crate::access::rights::Rights;
-use headroom_allocator_core::names::shell_word;
 use headroom_server::store::ObjectId;
+use headroom_types::names::shell_word;
 use std::collections::BTreeSet;
 
 impl FileStore {

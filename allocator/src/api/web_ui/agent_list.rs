@@ -12,7 +12,8 @@ use axum::{
     Json,
     extract::{Query, State},
 };
-use headroom_allocator_core::{agents::Agent, resources::Amounts};
+use headroom_allocator_core::agents::Agent;
+use headroom_types::resources::Amounts;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -1,11 +1,10 @@
 //! What there is of each resource, what of it is promised, used, expected and lent.
 
 use super::metric::Metric;
-use headroom_allocator_core::{
-    agents::Agent,
+use headroom_allocator_core::{agents::Agent, tasks::Task};
+use headroom_types::{
     kind::{KINDS, ResourceKind},
     resources::Amounts,
-    tasks::Task,
 };
 use serde::Serialize;
 

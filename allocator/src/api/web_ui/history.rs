@@ -14,10 +14,9 @@ use crate::{
     driver::Driver,
     state::{history::now_ms, state_file},
 };
-use headroom_allocator_core::{
-    agents::Agent,
+use headroom_allocator_core::{agents::Agent, machine::State};
+use headroom_types::{
     ids::{AgentId, TaskHandle},
-    machine::State,
     resources::Amounts,
 };
 use std::{

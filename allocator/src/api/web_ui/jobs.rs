@@ -18,7 +18,8 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::{authorize::Thing, machine};
+use headroom_allocator_core::machine;
+use headroom_authorization::Thing;
 use headroom_jobs::{
     engine::Viewer,
     job::{Job, JobState},

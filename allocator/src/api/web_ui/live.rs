@@ -11,10 +11,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use headroom_allocator_core::{
-    acls::Act,
-    authorize::{Action, Object},
-};
+use headroom_authorization::{Action, Object, acls::Act};
 use serde::Serialize;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{

@@ -17,8 +17,9 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::{agents::Agent, ids::AgentId, lending::LendingMode};
+use headroom_allocator_core::{agents::Agent, lending::LendingMode};
 use headroom_proto::v1;
+use headroom_types::ids::AgentId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -5,11 +5,10 @@ use crate::{
     convert::owners::{NOTICED_WAIT_MS, longest_wait_ms},
     state::view::View,
 };
-use headroom_allocator_core::{
-    agents::Agent,
-    command::TaskUsage,
-    report::OwnerWaits,
-    tasks::{Task, TaskState},
+use headroom_allocator_core::{agents::Agent, tasks::Task};
+use headroom_types::{
+    report::{OwnerWaits, TaskUsage},
+    task_status::TaskState,
 };
 use serde::Serialize;
 

@@ -1,7 +1,8 @@
 //! All nodes side by side, from the fullest to the emptiest, and the largest place that is free.
 
 use super::bars::reserved;
-use headroom_allocator_core::{agents::Agent, ids::AgentId};
+use headroom_allocator_core::agents::Agent;
+use headroom_types::ids::AgentId;
 use serde::Serialize;
 use std::collections::HashMap;
 

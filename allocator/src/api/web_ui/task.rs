@@ -18,11 +18,11 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::{
-    ids::{FrameworkId, TaskHandle},
-    tasks::TaskStatus,
-};
 use headroom_proto::v1;
+use headroom_types::{
+    ids::{FrameworkId, TaskHandle},
+    task_status::TaskStatus,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;

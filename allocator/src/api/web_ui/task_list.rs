@@ -14,7 +14,7 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_core::ids::AgentId;
+use headroom_types::ids::AgentId;
 use serde::{Deserialize, Serialize};
 use std::{cmp::Ordering, sync::Arc};
 

@@ -6,16 +6,19 @@ use crate::{
     state::{history::now_ms, view::View},
 };
 use headroom_allocator_core::{
-    command::TaskUsage,
     frameworks::Framework,
-    ids::{AgentId, FrameworkId},
     machine::State,
-    resources::Amounts,
     roles::RoleSlot,
-    tasks::{EndedTask, Task, TaskState},
+    tasks::{EndedTask, Task},
     wants::{Wanted, Wants},
 };
 use headroom_jobs::kinds::batch::first_task;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    report::TaskUsage,
+    resources::Amounts,
+    task_status::TaskState,
+};
 use serde::Serialize;
 use std::sync::Arc;
 

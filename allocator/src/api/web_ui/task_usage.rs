@@ -1,11 +1,8 @@
 //! What each task has used since it started. The longer it runs, the more time a point stands for.
 
 use super::series::{Mean, Series, curves};
-use headroom_allocator_core::{
-    ids::TaskHandle,
-    machine::State,
-    tasks::{Task, TaskState},
-};
+use headroom_allocator_core::{machine::State, tasks::Task};
+use headroom_types::{ids::TaskHandle, task_status::TaskState};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A task with all of them takes 4 KB.

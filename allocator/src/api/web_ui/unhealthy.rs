@@ -1,7 +1,8 @@
 //! Which nodes are unhealthy, and why. In a large cluster, many have the same reason.
 
 use crate::convert::agent::Introduction;
-use headroom_allocator_core::{agents::Agent, ids::AgentId};
+use headroom_allocator_core::agents::Agent;
+use headroom_types::ids::AgentId;
 use serde::Serialize;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! A Mesos framework's capabilities, and the task states that it understands.
 
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_proto::mesos::v1::{self, framework_info::capability::Type as Capability};
+use headroom_types::task_status::{Reason, TaskState};
 
 /// The capabilities of a framework on which the form of its events depends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Checks a container. The agent checks the parts that only Docker can judge.
 
 use crate::convert::{MAX_NAME_BYTES, Wrong, at_most, plain, wrong};
-use headroom_allocator_core::{ports::Ports, resources::Resources};
 use headroom_proto::{images::Reference, v1};
 use headroom_server::store::ObjectId;
+use headroom_types::{ports::Ports, resources::Resources};
 use prost::Message as _;
 use std::net::IpAddr;
 

@@ -6,17 +6,17 @@ use crate::convert::{
     count, millis, page_size,
 };
 use headroom_allocator_core::{
-    authorize::Action,
     machine::State,
     queue::{Blocker, Outlook, Plan, Queue},
-    resources::Amounts,
 };
+use headroom_authorization::Action;
 use headroom_jobs::{
     context::Now,
     engine::{Engine, Viewer},
     job::Job,
 };
 use headroom_proto::v1::{self, QueueState};
+use headroom_types::resources::Amounts;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_QUEUE_ROWS: usize = 1_000;

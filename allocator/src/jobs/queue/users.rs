@@ -1,7 +1,8 @@
 //! What each user holds, uses and waits for.
 
 use super::Entry;
-use headroom_allocator_core::{command::Usage, machine::State, resources::Amounts};
+use headroom_allocator_core::machine::State;
+use headroom_types::{report::Usage, resources::Amounts};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -8,10 +8,11 @@ use crate::{
 use headroom_allocator_core::{
     command::FrameworkInfo,
     executor::Kind,
-    tasks::{self, EndedTask, Task, TaskState, TaskStatus},
+    tasks::{EndedTask, Task},
 };
 use headroom_proto::v1::{BatchTaskStatus, ContainerStatus, Reason};
 use headroom_server::lending_report::counter::{Phase, Reading, Subject};
+use headroom_types::task_status::{self, TaskState, TaskStatus};
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub(super) fn tasks_of(ended: &Arc<EndedTask>) -> Vec<Arc<EndedTask>> {
     let batch = std::mem::take(&mut container.batch);
     let of_task = |BatchTaskStatus { task_id, container_id, succeeded_ms, .. }| {
         let finished =
-            TaskStatus::of("", ended.status.agent, TaskState::Finished, tasks::Reason::None);
+            TaskStatus::of("", ended.status.agent, TaskState::Finished, task_status::Reason::None);
         let status = succeeded_ms.map_or_else(
             || TaskStatus::clone(&ended.status),
             |timestamp_ms| TaskStatus {

@@ -2,7 +2,7 @@
 
 use super::{Ended, Known};
 use crate::config::history::MAX_ENDED_TASKS;
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// An ended framework.

@@ -5,12 +5,14 @@ use crate::convert::mesos::traits::{Traits, state_out};
 use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{Effect, FrameworkEvent},
-    ids::{AgentId, TaskHandle},
     machine::Machine,
     record::Record,
-    tasks::{Reason, TaskStatus},
 };
 use headroom_proto::mesos::v1;
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    task_status::{Reason, TaskStatus},
+};
 
 macro_rules! counts {
     ($($name:ident)*) => {

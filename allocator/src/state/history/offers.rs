@@ -2,9 +2,9 @@
 
 use headroom_allocator_core::{
     command::{Caller, Command},
-    ids::{FrameworkId, OfferId},
     machine::Machine,
 };
+use headroom_types::ids::{FrameworkId, OfferId};
 
 /// Offers by outcome; outstanding ones count in `sent` only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

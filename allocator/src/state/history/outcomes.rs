@@ -2,7 +2,8 @@
 //! have ended since, and though its framework is gone.
 
 use crate::config::history::MAX_ENDED_TASKS;
-use headroom_allocator_core::{ids::FrameworkId, tasks::EndedTask};
+use headroom_allocator_core::tasks::EndedTask;
+use headroom_types::ids::FrameworkId;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},

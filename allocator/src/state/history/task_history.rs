@@ -1,8 +1,8 @@
 //! The history of one task.
 
 use crate::convert::{task::container_status, task_metadata};
-use headroom_allocator_core::tasks::{CheckResult, TaskState, TaskStatus};
 use headroom_proto::{mesos::v1 as mesos, v1};
+use headroom_types::task_status::{CheckResult, TaskState, TaskStatus};
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -123,7 +123,7 @@ fn without_words(status: &TaskStatus) -> TaskStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::tasks::Reason;
+    use headroom_types::task_status::Reason;
 
     fn status(state: TaskState, timestamp_ms: u64) -> TaskStatus {
         TaskStatus { timestamp_ms, ..TaskStatus::of("t", None, state, Reason::None) }

@@ -11,16 +11,12 @@ use crate::{
     config::Config,
     state::{candidacy::Candidacy, store_claim::StoreClaim},
 };
-use headroom_allocator_core::{
-    epoch::Epoch,
-    machine::Machine,
-    record::Record,
-    time::{Time, millis},
-};
+use headroom_allocator_core::{epoch::Epoch, machine::Machine, record::Record};
 use headroom_client::discovery::{EnsembleUrl, NoSession};
 use headroom_jobs::engine::Engine;
 use headroom_server::{clock::since_1970, ownership::keep_owner};
 use headroom_tls::replace_private;
+use headroom_types::time::{Time, millis};
 use std::{
     collections::BTreeMap,
     fmt, io,

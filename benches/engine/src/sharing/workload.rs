@@ -7,17 +7,17 @@ use crate::{
 };
 use hdrhistogram::Histogram;
 use headroom_allocator_core::{
-    command::{
-        AgentHello, AgentReport, Caller, Command, FrameworkInfo, RequestedTask, TaskTerms,
-        TaskUsage, Usage, Want,
-    },
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, TaskTerms, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     gang::Gang,
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Reply, Settings},
     queue::Plan,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{

@@ -1,6 +1,6 @@
 //! Exponentially weighted moving averages.
 
-use headroom_allocator_core::{command::Usage, time::Time};
+use headroom_types::{report::Usage, time::Time};
 use std::time::Duration;
 
 /// CPU usage outside of tasks is averaged over this many times as long as that of tasks. Nobody has

@@ -13,7 +13,7 @@
 //! instead ([`uncalibrated_peak`]).
 
 use super::{score_histogram::ScoreHistogram, seasonal::Features};
-use headroom_allocator_core::{forecast::Accuracy, time::Time};
+use headroom_types::{forecast::Accuracy, time::Time};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

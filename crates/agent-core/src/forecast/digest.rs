@@ -6,7 +6,7 @@
 //! percentiles, because no rule based on them was better than these maxima (docs/guides/evaluating-forecasts.md).
 
 use super::{Step, maximum_ring::MaximumRing};
-use headroom_allocator_core::{forecast::DayPeak, ids::TaskHandle};
+use headroom_types::{forecast::DayPeak, ids::TaskHandle};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, time::Duration};
 
@@ -168,7 +168,7 @@ fn measured(amount: f64) -> f64 {
 mod tests {
     use super::*;
     use crate::forecast::TaskSample;
-    use headroom_allocator_core::{ids::TaskHandle, time::Time};
+    use headroom_types::{ids::TaskHandle, time::Time};
 
     #[test]
     fn a_digest_is_a_few_kilobytes() {

@@ -5,7 +5,7 @@
 //! [`Headroom`] combines both for a single machine.
 
 use super::{Predictor, Step, calibration::Calibration, machine::MachineForecast};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

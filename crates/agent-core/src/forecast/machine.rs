@@ -7,7 +7,7 @@ use super::{
     digest::{Digest, HalfHours, WEEK},
     seasonal::{Features, Past},
 };
-use headroom_allocator_core::{forecast::DayPeak, ids::TaskHandle};
+use headroom_types::{forecast::DayPeak, ids::TaskHandle};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

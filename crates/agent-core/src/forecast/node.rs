@@ -8,10 +8,10 @@ use super::{
     Headroom, HeadroomSettings, Predictor as _, Step, TaskSample, digest::SYSTEM, quality::quality,
     risk::risk_milli,
 };
-use headroom_allocator_core::{
-    command::Usage,
+use headroom_types::{
     forecast::{DayPeak, Quality, Resource, Warmup},
     ids::TaskHandle,
+    report::Usage,
     resources::Amounts,
     time::Time,
 };

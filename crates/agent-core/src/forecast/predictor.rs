@@ -4,7 +4,7 @@
 //! The simulator and the agent use the same predictors. The simulator judges them; the
 //! allocator decides how much to lend.
 
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
+use headroom_types::{ids::TaskHandle, time::Time};
 use std::time::Duration;
 
 /// The usage of one task in one step. Amounts may be in any unit (thousandths of a CPU, bytes,

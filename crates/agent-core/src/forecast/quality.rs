@@ -1,7 +1,7 @@
 //! Accuracy of a node's recent forecasts: the risk and gain of overcommitting.
 
 use super::Calibration;
-use headroom_allocator_core::forecast::{Quality, Resource};
+use headroom_types::forecast::{Quality, Resource};
 
 /// `known`: whether the node was observed for long enough.
 pub(super) fn quality(

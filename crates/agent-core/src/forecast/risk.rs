@@ -4,7 +4,7 @@
 //! left little. What a node uses at the moment says much less (docs/guides/simulating-schedules.md).
 
 use super::digest::HalfHours;
-use headroom_allocator_core::report::UNKNOWN_RISK_MILLI;
+use headroom_types::report::UNKNOWN_RISK_MILLI;
 
 /// A half hour counts in part if its peak is above this share of the node, and in full from the next one on.
 const CALM_SHARE: f64 = 0.7;

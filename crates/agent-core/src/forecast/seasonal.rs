@@ -161,7 +161,7 @@ fn record_growth(horizon: Duration, history: Duration) -> f64 {
 mod tests {
     use super::*;
     use crate::forecast::{Step, TaskSample};
-    use headroom_allocator_core::{ids::TaskHandle, time::Time};
+    use headroom_types::{ids::TaskHandle, time::Time};
 
     const HALF_HOUR_NS: u64 = 1_800_000_000_000;
 

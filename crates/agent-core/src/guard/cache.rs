@@ -11,7 +11,7 @@ pub mod numa;
 
 use super::Protection;
 use crate::reclaim::{MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, time_to_fill};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

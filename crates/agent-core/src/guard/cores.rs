@@ -18,7 +18,7 @@ pub use slowdown::{MAX_BUSY_OWNERS, OwnerSample};
 pub use steal::Ticks;
 
 use super::{ActiveLimit, Protection, Resource};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use slowdown::{Budget, LENT_PRESENT_MILLI, Slowdowns};
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use steal::{ALLOWANCE, Steal};

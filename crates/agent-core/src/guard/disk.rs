@@ -21,7 +21,7 @@ use super::{
 };
 use backoff::Backoff;
 use claims::{Claims, SavedClaim};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use limit::{Limit, START};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};

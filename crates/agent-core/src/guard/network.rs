@@ -12,7 +12,7 @@ pub mod paths;
 mod tests;
 
 use super::Protection;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Less lent traffic is never limited, and no limit is lower.

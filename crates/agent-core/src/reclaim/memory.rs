@@ -6,7 +6,7 @@
 //! 3. As many lent tasks are killed as the shortage needs, those first whose end costs the least.
 
 use super::{Action, LentTask, Reclaimer, Signals};
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
+use headroom_types::{ids::TaskHandle, time::Time};
 use std::cmp::Reverse;
 
 /// Further tasks are killed in the next round.

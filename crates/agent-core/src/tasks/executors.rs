@@ -8,8 +8,8 @@ use crate::{
     status_update::{Kill, StatusUpdate},
     task::Task,
 };
-use headroom_allocator_core::{
-    tasks::{Reason, TaskState},
+use headroom_types::{
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use crate::{
     status_update::StatusUpdate,
     task::{Place, Task},
 };
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use headroom_types::task_status::{Reason, TaskState};
 use std::collections::BTreeSet;
 
 impl Tasks {

@@ -2,7 +2,7 @@
 
 use super::{Tasks, Turn};
 use crate::task::{Place, Task};
-use headroom_allocator_core::tasks::TaskState;
+use headroom_types::task_status::TaskState;
 use std::time::Duration;
 
 impl Tasks {

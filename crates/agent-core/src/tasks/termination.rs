@@ -6,8 +6,8 @@ use crate::{
     status_update::{Checked, Kill, StatusUpdate},
     task::{KillRequest, Place, Task},
 };
-use headroom_allocator_core::{
-    tasks::{Reason, TaskState},
+use headroom_types::{
+    task_status::{Reason, TaskState},
     time::millis,
 };
 use std::time::Duration;

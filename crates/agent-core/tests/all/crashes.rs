@@ -10,8 +10,8 @@ use headroom_agent_core::{
     termination::Ending,
     update_queue::UpdateQueue,
 };
-use headroom_allocator_core::{
-    tasks::{Reason, TaskState},
+use headroom_types::{
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use proptest::prelude::*;

@@ -6,7 +6,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::{Action, Input, Now, Tasks},
 };
-use headroom_allocator_core::{tasks::Reason, time::Time};
+use headroom_types::{task_status::Reason, time::Time};
 use std::{collections::BTreeSet, time::Duration};
 
 const TIMEOUT_S: u64 = 60;

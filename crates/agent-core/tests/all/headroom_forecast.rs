@@ -4,7 +4,7 @@
 use headroom_agent_core::forecast::{
     Calibrations, Headroom, HeadroomSettings, MachineForecast, Predictor, Step, TaskSample,
 };
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
+use headroom_types::{ids::TaskHandle, time::Time};
 use proptest::prelude::*;
 use std::time::Duration;
 

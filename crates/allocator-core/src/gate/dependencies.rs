@@ -1,14 +1,12 @@
 //! What records are about, and whether an order, an event or a command names it.
 
-use crate::{
-    amounts::ids::{AgentId, FrameworkId},
-    model::{
-        command::Command,
-        effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder, OfferMade},
-        lending::LendingScope,
-        record::Record,
-    },
+use crate::model::{
+    command::Command,
+    effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder, OfferMade},
+    lending::LendingScope,
+    record::Record,
 };
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// Agents, frameworks and roles.

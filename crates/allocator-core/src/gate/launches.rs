@@ -9,10 +9,8 @@
 //! [`MAX_STORING_STEPS`] at most. Then the launch is accepted all the same, as in Mesos.
 
 use super::Leaving;
-use crate::{
-    amounts::ids::TaskHandle,
-    model::effect::{AgentOrder, Effect, Fact},
-};
+use crate::model::effect::{AgentOrder, Effect, Fact};
+use headroom_types::ids::TaskHandle;
 use std::collections::BTreeMap;
 
 /// The steps that an answer waits for an agent.

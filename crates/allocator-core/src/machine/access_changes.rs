@@ -1,20 +1,23 @@
 //! Members join and leave, and principals get rights.
 
 use crate::{
-    amounts::ids::AgentId,
     machine::Machine,
     model::{
         access::{
-            Access, AccessChange, Credential, Grant, Guest, Holder, Joining, MAX_CREDENTIALS,
-            MAX_GONE_KEYS, MAX_GRANTS, MAX_NAME_BYTES, MAX_PERSON_UIDS, MAX_REVOCATIONS,
-            PERSON_UIDS, Revoked, Terms,
+            Access, AccessChange, Credential, Guest, Holder, Joining, MAX_CREDENTIALS,
+            MAX_GONE_KEYS, MAX_GRANTS, MAX_NAME_BYTES, MAX_PERSON_UIDS, MAX_REVOCATIONS, Revoked,
+            Terms,
         },
         effect::Effect,
         hello::AgentHello,
         record::Record,
         reply::{Refusal, Reply},
-        secrets::{MAX_SECRETS_OF_OWNER, SealedSecret, SecretId},
     },
+};
+use headroom_authorization::grant::{Grant, PERSON_UIDS};
+use headroom_types::{
+    ids::AgentId,
+    secrets::{MAX_SECRETS_OF_OWNER, SealedSecret, SecretId},
 };
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -1,7 +1,6 @@
 //! Keeps each seat and task in the account of its person, in the role whose share it counts for.
 
 use crate::{
-    amounts::{ids::TaskHandle, resources::Amounts},
     machine::Machine,
     model::{
         quota::Quota,
@@ -9,6 +8,7 @@ use crate::{
         tasks::Task,
     },
 };
+use headroom_types::{ids::TaskHandle, resources::Amounts};
 use std::{sync::Arc, time::Duration};
 
 /// Past use counts half after this time.

@@ -10,7 +10,6 @@
 //! Copies are remembered, or one would take the agent's place while its machine restarts.
 
 use crate::{
-    amounts::{ids::AgentId, time::Time},
     machine::Machine,
     model::{
         agents::Agent,
@@ -20,6 +19,7 @@ use crate::{
         reply::Refusal,
     },
 };
+use headroom_types::{ids::AgentId, time::Time};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Maximum number of copies that are remembered of an agent. Further ones are refused while it is

@@ -2,12 +2,10 @@
 //!
 //! A deadline is checked against the state when it comes due, so one that was overtaken does no harm.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId},
-        time::Time,
-    },
-    model::filter::Hides,
+use crate::model::filter::Hides;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    time::Time,
 };
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Keeps the order of those who could use an offer up to date ([`crate::policy::fairness`]).
 
-use crate::{amounts::ids::FrameworkId, machine::Machine, model::seat::SeatSlot};
+use crate::{machine::Machine, model::seat::SeatSlot};
+use headroom_types::ids::FrameworkId;
 use std::ops::ControlFlow;
 
 impl Machine {

@@ -4,10 +4,6 @@
 //! Tasks of jobs are spared for a while, so that their successors can start first. The next allocator spares none.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, TaskHandle},
-        time::Time,
-    },
     machine::{Machine, deadline::Deadline},
     model::{
         agent_status::{Drain, Standing},
@@ -16,9 +12,14 @@ use crate::{
         effect::{AgentOrder, Dismissal, Effect},
         record::Record,
         reply::{Refusal, Reply},
-        reservation::Parts,
-        tasks::{Reason, Task, TaskState},
+        tasks::Task,
     },
+};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    reservation::Parts,
+    task_status::{Reason, TaskState},
+    time::Time,
 };
 use std::time::Duration;
 

@@ -1,21 +1,28 @@
 //! Tasks and executors enter: those that are launched together all, or none of them.
 
 use crate::{
-    amounts::{ids::TaskHandle, ports::Ports, resources::Resources, time::Time},
     machine::Machine,
     model::{
         accept::Placed,
         agents::MAX_TASKS_AN_AGENT,
-        command::{RequestedTask, TaskUsage},
+        command::RequestedTask,
         effect::{Effect, FrameworkEvent, LaunchOrder},
         executor::{Executor, Host, Kind},
         frameworks::{Framework, MAX_TASKS},
         offer::Offer,
         offered_resources::OfferedResources,
-        reservation::Parts,
         seat::{Seat, SeatSlot},
-        tasks::{Reason, Task, TaskState, TaskStatus},
+        tasks::Task,
     },
+};
+use headroom_types::{
+    ids::TaskHandle,
+    ports::Ports,
+    report::TaskUsage,
+    reservation::Parts,
+    resources::Resources,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};

@@ -1,7 +1,6 @@
 //! Messages to and from executors, and their ends.
 
 use crate::{
-    amounts::ids::{AgentId, TaskHandle},
     machine::Machine,
     model::{
         command::Caller,
@@ -9,8 +8,11 @@ use crate::{
         executor::{Executor, ExecutorKey, Host, Kind, MAX_EXECUTORS},
         offer::Offer,
         reply::{Refusal, Reply},
-        tasks::{Reason, TaskState, TaskStatus},
     },
+};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 
 /// FNV-1a: it only has to notice frameworks that reuse an id by mistake.

@@ -1,25 +1,27 @@
 //! Updates the allocations of agent, framework, account and role together. No other code changes them.
 
 use crate::{
-    amounts::{
-        resources::{Amounts, Resources},
-        time::Time,
-    },
     machine::Machine,
     model::{
         allocations::{Holder, Kept},
-        command::{Caller, Usage},
+        command::Caller,
         effect::{AgentOrder, Effect},
         executor::Kind,
         peaks::Peaks,
         reply::{Refusal, Reply},
-        reservation::Parts,
         roles::RoleSlot,
         seat::SeatSlot,
         shared_gpus::GpuNumber,
         slot::AccountSlot,
-        tasks::{Task, TaskState},
+        tasks::Task,
     },
+};
+use headroom_types::{
+    report::Usage,
+    reservation::Parts,
+    resources::{Amounts, Resources},
+    task_status::TaskState,
+    time::Time,
 };
 use std::sync::Arc;
 

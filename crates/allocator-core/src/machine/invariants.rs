@@ -1,11 +1,6 @@
 //! What must hold after every command; checked in debug builds, tests and simulation.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, OfferId, TaskHandle},
-        resources::Amounts,
-        time::Time,
-    },
     machine::Machine,
     model::{
         feedback::MAX_UNACKNOWLEDGED,
@@ -14,6 +9,11 @@ use crate::{
         roles::{Role, RoleSlot},
         wants::Wants,
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId, TaskHandle},
+    resources::Amounts,
+    time::Time,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,18 +4,21 @@
 //! its agent returns. It holds its resources until the agent reports its end.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, TaskHandle},
-        time::Time,
-    },
     machine::Machine,
     model::{
-        command::{HeldTask, TaskUsage},
+        command::HeldTask,
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
         executor::Kind,
-        roles::{RoleSlot, is_role_name},
-        tasks::{Kill, Reason, Task, TaskState, TaskStatus, whole_seconds},
+        roles::RoleSlot,
+        tasks::{Kill, Task, whole_seconds},
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::TaskUsage,
+    role_names::is_role_name,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use std::sync::Arc;
 

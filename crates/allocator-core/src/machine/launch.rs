@@ -1,10 +1,6 @@
 //! Offers are accepted or declined.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, OfferId, TaskHandle},
-        time::Time,
-    },
     machine::{Machine, prefetch::TOGETHER},
     model::{
         accept::AcceptActions,
@@ -13,11 +9,15 @@ use crate::{
         offer::Offer,
         offered_resources::OfferedResources,
         reply::{Refusal, Reply},
-        reservation::Parts,
         seat::SeatSlot,
-        tasks::{Reason, TaskState, TaskStatus},
         unconfirmed::{Sent, Unconfirmed},
     },
+};
+use headroom_types::{
+    ids::{AgentId, OfferId, TaskHandle},
+    reservation::Parts,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

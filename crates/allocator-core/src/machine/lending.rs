@@ -1,16 +1,11 @@
 //! Lending: what an agent can lend, the switches of operators, and the promotion of lent tasks.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, OfferId, TaskHandle},
-        resources::{Amounts, Resources},
-        time::Time,
-    },
     machine::{Machine, holdings::Holding},
     model::{
         agents::{Agent, MAX_AGENTS},
         allocations::Holder,
-        command::{Caller, Promotion, TaskUsage, Usage},
+        command::{Caller, Promotion},
         effect::{AgentOrder, Effect},
         executor::Kind,
         lending::{LendingMode, LendingScope},
@@ -19,14 +14,20 @@ use crate::{
         peaks::Peaks,
         record::Record,
         reply::{Refusal, Reply},
-        reservation::Parts,
         roles::{MAX_ROLES, RoleSlot},
-        tasks::{Reason, TaskState},
     },
     policy::overcommit::{
         forecast, is_fresh, lendable, rescind_threshold, rounded_forecast_cpus, rounded_idle_cpus,
         unrequested_memory,
     },
+};
+use headroom_types::{
+    ids::{AgentId, OfferId, TaskHandle},
+    report::{TaskUsage, Usage},
+    reservation::Parts,
+    resources::{Amounts, Resources},
+    task_status::{Reason, TaskState},
+    time::Time,
 };
 use std::time::Duration;
 

@@ -6,16 +6,16 @@
 //! | the link to the agent | the task keeps its last size; the node still protects its owners by itself |
 
 use crate::{
-    amounts::{ids::TaskHandle, resources::Amounts, time::Time},
     machine::Machine,
-    model::{
-        command::Usage,
-        effect::Effect,
-        executor::Kind,
-        reply::Reply,
-        tasks::{Reason, Task, TaskState},
-    },
+    model::{effect::Effect, executor::Kind, reply::Reply, tasks::Task},
     policy::lent_memory::victims,
+};
+use headroom_types::{
+    ids::TaskHandle,
+    report::Usage,
+    resources::Amounts,
+    task_status::{Reason, TaskState},
+    time::Time,
 };
 use std::{sync::Arc, time::Duration};
 

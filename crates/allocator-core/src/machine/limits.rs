@@ -1,10 +1,6 @@
 //! Operators set limits, and tasks that outlast one are killed.
 
 use crate::{
-    amounts::{
-        ids::TaskHandle,
-        time::{Time, millis},
-    },
     machine::Machine,
     model::{
         effect::Effect,
@@ -13,8 +9,13 @@ use crate::{
         offer::Offer,
         record::Record,
         reply::{Refusal, Reply},
-        tasks::{Reason, Task, TaskState},
+        tasks::Task,
     },
+};
+use headroom_types::{
+    ids::TaskHandle,
+    task_status::{Reason, TaskState},
+    time::{Time, millis},
 };
 use std::time::Duration;
 

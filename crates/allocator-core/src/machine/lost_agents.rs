@@ -11,14 +11,17 @@
 //! framework gets TASK_UNREACHABLE, and its tasks run on.
 
 use crate::{
-    amounts::{ids::AgentId, time::Time},
     machine::{Machine, deadline::Deadline},
-    model::record::{KnownAgent, Record},
     model::{
         effect::{AgentOrder, Effect, FrameworkEvent},
+        record::{KnownAgent, Record},
         reply::{Refusal, Reply},
-        tasks::{Reason, TaskState, TaskStatus},
     },
+};
+use headroom_types::{
+    ids::AgentId,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use std::time::Duration;
 

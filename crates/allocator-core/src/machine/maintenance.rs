@@ -6,10 +6,6 @@
 //! here happens by itself when they come.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, InverseOfferId},
-        time::Time,
-    },
     machine::{Machine, deadline::Deadline, invariants::Violation},
     model::{
         agents::Node,
@@ -20,8 +16,12 @@ use crate::{
         maintenance::{MAX_MACHINES, MachineId, Maintenance, Window},
         record::Record,
         reply::{Refusal, Reply},
-        tasks::Reason,
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, InverseOfferId},
+    task_status::Reason,
+    time::Time,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,17 +1,12 @@
 //! Agents register, report, fall silent and are removed.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, TaskHandle},
-        resources::Amounts,
-        time::Time,
-    },
     machine::{Machine, cloned_agents::Copies, deadline::Deadline, holdings::Holding},
     model::{
         agent_status::Standing,
         agents::{Agent, MAX_AGENTS, MAX_TASKS_AN_AGENT},
         allocations::Holder,
-        command::{AgentHello, AgentReport, TaskUsage, Usage},
+        command::AgentHello,
         effect::{AgentOrder, Effect, FrameworkEvent},
         epoch::MAX_HEARD_EPOCH,
         executor::Kind,
@@ -19,10 +14,17 @@ use crate::{
         peaks::Peaks,
         record::{KnownAgent, Record},
         reply::{Refusal, Reply},
-        reservation::Parts,
         seat::SeatSlot,
-        tasks::{Reason, Task, TaskState, TaskStatus},
+        tasks::Task,
     },
+};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
+    reservation::Parts,
+    resources::Amounts,
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use std::{collections::BTreeSet, sync::Arc};
 

@@ -8,11 +8,6 @@
 //! limit or guarantee leaves room.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, OfferId},
-        resources::{Amounts, Resources},
-        time::Time,
-    },
     machine::{DEFAULT_REFUSAL, Machine, deadline::Deadline, holdings::Holding},
     model::{
         allocations::Holder,
@@ -23,10 +18,15 @@ use crate::{
         offer_responses::Answers,
         offered_resources::OfferedResources,
         peaks::Peaks,
-        reservation::{Parts, Tag},
         seat::SeatSlot,
     },
     policy::eligibility::{Candidate, Choice, Useful},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId},
+    reservation::{Parts, Tag},
+    resources::{Amounts, Resources},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{ops::ControlFlow, sync::Arc, time::Duration};

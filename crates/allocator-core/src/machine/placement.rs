@@ -1,11 +1,7 @@
 //! Placement: who gets an agent's free resources, and which agents suit wanted tasks and gangs.
 
 use crate::{
-    amounts::{
-        resources::{Amounts, Resources},
-        slots::SlotSet,
-        time::Time,
-    },
+    collections::slots::SlotSet,
     machine::Machine,
     model::{filter::Hides, minimum::SMALLEST, request::Request, roles::RoleSlot, seat::SeatSlot},
     policy::{
@@ -14,6 +10,10 @@ use crate::{
         gang_search::RoomyAgents,
         quota_limits::HeldBackBy,
     },
+};
+use headroom_types::{
+    resources::{Amounts, Resources},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{

@@ -5,7 +5,6 @@
 //! arrives at once.
 
 use crate::{
-    amounts::ids::OfferId,
     machine::Machine,
     model::{
         effect::OfferMade,
@@ -13,6 +12,7 @@ use crate::{
         seat::{Seat, SeatSlot},
     },
 };
+use headroom_types::ids::OfferId;
 use smallvec::SmallVec;
 use std::{hint::black_box, ops::ControlFlow, sync::Arc};
 

@@ -9,15 +9,17 @@
 //! and an agent that still brings one has to kill it.
 
 use crate::{
-    amounts::ids::{AgentId, FrameworkId},
     machine::Machine,
     model::{
         agents::Agent,
         command::ExpectedAgent,
         effect::{Effect, FrameworkEvent},
         pending_reconciliation::{Request, Subject},
-        tasks::{Reason, TaskState, TaskStatus},
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 
 impl Machine {

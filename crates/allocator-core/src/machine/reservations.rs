@@ -2,11 +2,6 @@
 //! free.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, OfferId},
-        resources::Resources,
-        time::Time,
-    },
     machine::{Machine, deadline::Deadline},
     model::{
         accept::MAX_OPERATIONS,
@@ -21,9 +16,14 @@ use crate::{
         offered_resources::{OfferedResources, whole},
         record::Record,
         reply::{Refusal, Reply},
-        reservation::{Fault, Operation, Parts},
         volume::VolumeName,
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId},
+    reservation::{Fault, Operation, Parts},
+    resources::Resources,
+    time::Time,
 };
 use std::collections::BTreeSet;
 

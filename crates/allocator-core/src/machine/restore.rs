@@ -1,10 +1,6 @@
 //! A term begins: the state is built from the durable records.
 
 use crate::{
-    amounts::{
-        ids::{self, AgentId, FrameworkId},
-        time::Time,
-    },
     machine::{Machine, deadline::Deadline},
     model::{
         command::{AgentHello, FrameworkInfo, HeldTask},
@@ -13,6 +9,10 @@ use crate::{
         record::{NotRestored, Record},
         reply::Refusal,
     },
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId},
+    time::Time,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

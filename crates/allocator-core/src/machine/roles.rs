@@ -1,7 +1,7 @@
 //! What operators set of roles: weights, rights and quotas.
 
 use crate::{
-    amounts::{resources::Amounts, slots::SlotSet},
+    collections::slots::SlotSet,
     machine::Machine,
     model::{
         effect::Effect,
@@ -9,9 +9,13 @@ use crate::{
         quota::Quota,
         record::Record,
         reply::{Refusal, Reply},
-        reservation::Parts,
-        roles::{MAX_DEPTH, MAX_ROLES, RoleSlot, WEIGHT_ONE, consumption::LetGo, is_role_name},
+        roles::{MAX_ROLES, RoleSlot, WEIGHT_ONE, consumption::LetGo},
     },
+};
+use headroom_types::{
+    reservation::Parts,
+    resources::Amounts,
+    role_names::{MAX_DEPTH, is_role_name},
 };
 use std::collections::BTreeMap;
 

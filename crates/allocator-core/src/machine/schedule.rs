@@ -1,14 +1,14 @@
 //! Carries out each step's [plan](crate::policy::schedule): preempts its victims, and replaces the reservations.
 
 use crate::{
-    amounts::{resources::Amounts, time::Time},
     machine::Machine,
-    model::{backfill::Reservations, effect::Effect, seat::SeatSlot, tasks::Reason},
+    model::{backfill::Reservations, effect::Effect, seat::SeatSlot},
     policy::{
         eligibility::Candidate,
         schedule::{self, nodes::MAX_STOP_TIME},
     },
 };
+use headroom_types::{resources::Amounts, task_status::Reason, time::Time};
 use std::time::Duration;
 
 /// After a request for more than half of the largest node, lent tasks are packed tightly for so long.

@@ -1,10 +1,6 @@
 //! Frameworks take and give up roles, want offers in them or not.
 
 use crate::{
-    amounts::{
-        ids::{FrameworkId, OfferId},
-        resources::Amounts,
-    },
     machine::Machine,
     model::{
         command::{Caller, FrameworkInfo},
@@ -12,11 +8,16 @@ use crate::{
         frameworks::Framework,
         record::{Record, is_same_framework},
         reply::{Refusal, Reply},
-        roles::{MAX_DEPTH, MAX_ROLES, RoleSlot, is_role_name},
+        roles::{MAX_ROLES, RoleSlot},
         seat::{MAX_ROLES_A_FRAMEWORK, MAX_SEATS, Seat, SeatSlot},
         state::State,
     },
     policy::limits::OPERATORS_ROLES,
+};
+use headroom_types::{
+    ids::{FrameworkId, OfferId},
+    resources::Amounts,
+    role_names::{MAX_DEPTH, is_role_name},
 };
 use smallvec::SmallVec;
 use std::collections::BTreeSet;

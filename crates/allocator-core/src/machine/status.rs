@@ -4,10 +4,6 @@
 //! reports the end.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, TaskHandle},
-        time::Time,
-    },
     machine::Machine,
     model::{
         agent_status::Standing,
@@ -15,8 +11,13 @@ use crate::{
         effect::{AgentOrder, Effect, Fact, FrameworkEvent},
         pending_reconciliation::Request,
         reply::{Refusal, Reply},
-        tasks::{EndedTask, Kill, Reason, Task, TaskState, TaskStatus, whole_seconds},
+        tasks::{EndedTask, Kill, Task, whole_seconds},
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
 };
 use std::{sync::Arc, time::Duration};
 

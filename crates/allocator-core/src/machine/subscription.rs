@@ -1,11 +1,6 @@
 //! Frameworks subscribe, say what they want, disconnect, return and end.
 
 use crate::{
-    amounts::{
-        ids::{FrameworkId, OfferId, TaskHandle},
-        resources::Amounts,
-        time::Time,
-    },
     machine::{Machine, deadline::Deadline},
     model::{
         command::{Caller, FrameworkInfo, Want},
@@ -16,9 +11,14 @@ use crate::{
         record::{Record, is_same_framework},
         reply::{Refusal, Reply},
         seat::SeatSlot,
-        tasks::{Reason, TaskStatus},
         wants::{MAX_WANTED, Wanted},
     },
+};
+use headroom_types::{
+    ids::{FrameworkId, OfferId, TaskHandle},
+    resources::Amounts,
+    task_status::{Reason, TaskStatus},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::time::Duration;

@@ -4,7 +4,6 @@
 //! silent agents, of frameworks whose failover timeout has passed, of drained agents.
 
 use crate::{
-    amounts::{ids::FrameworkId, time::Time},
     machine::Machine,
     model::{
         command::Command,
@@ -13,6 +12,7 @@ use crate::{
         reply::{Refusal, Reply},
     },
 };
+use headroom_types::{ids::FrameworkId, time::Time};
 use std::collections::BTreeSet;
 
 /// Removals that wait until the registry can be written. Silent agents wait in

@@ -1,12 +1,10 @@
 //! What a framework does with offers that it accepts.
 
-use crate::{
-    amounts::{ids::AgentId, resources::Resources},
-    model::{
-        executor::Executor,
-        feedback::OperationId,
-        reservation::{Operation, Parts},
-    },
+use crate::model::{executor::Executor, feedback::OperationId};
+use headroom_types::{
+    ids::AgentId,
+    reservation::{Operation, Parts},
+    resources::Resources,
 };
 use std::sync::Arc;
 

@@ -1,12 +1,13 @@
 //! Whom the allocator lets in from other machines: keys and secrets by their fingerprints, and what
 //! their owners may do. The core never sees a key or the value of a secret.
 
-use crate::{
-    amounts::ids::AgentId,
-    model::secrets::{SealedSecret, SecretId},
+use headroom_authorization::grant::Grant;
+use headroom_types::{
+    ids::AgentId,
+    secrets::{SealedSecret, SecretId},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 /// Maximum number of keys, tokens and open invitations.
 pub const MAX_CREDENTIALS: usize = 50_000;
@@ -18,13 +19,8 @@ pub const MAX_GRANTS: usize = 10_000;
 pub const MAX_REVOCATIONS: usize = 50_000;
 /// Maximum number of principals who get a user ID. The tasks of further ones need accounts on the nodes.
 pub const MAX_PERSON_UIDS: usize = 50_000;
-/// The user IDs of principals who have no account on a node. They lie above those of SSSD, FreeIPA and subuid(5), in
-/// a range that systemd leaves unused, and below 2^31.
-pub const PERSON_UIDS: Range<u32> = 2_100_000_000..2_140_000_000;
 /// Maximum length of a principal's name, in bytes.
 pub const MAX_NAME_BYTES: usize = 128;
-/// All roles, or all users, in a [`Grant`].
-pub const ALL: &str = "*";
 
 /// Whether callers from other machines must prove who they are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,27 +172,6 @@ pub enum Guest {
     Person(String),
 }
 
-/// What a principal may do beside looking around.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Grant {
-    /// Everything.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub operator: bool,
-    /// See the tasks and frameworks of others.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub viewer: bool,
-    /// Run Docker containers. That equals root on the nodes.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub docker: bool,
-    /// Run frameworks in these roles and those below them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub roles: Vec<String>,
-    /// Run tasks as these users; the first one if a task names none.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub users: Vec<String>,
-}
-
 /// A change by an operator, or by a guest.
 #[derive(Clone, Debug)]
 pub enum AccessChange {
@@ -277,35 +252,6 @@ impl Access {
             self.keys.remove(agent);
         }
         Some(removed)
-    }
-}
-
-impl Grant {
-    /// Whether it allows all that the other one does.
-    #[must_use]
-    pub fn includes(&self, other: &Self) -> bool {
-        self.operator
-            || !other.operator
-                && self.viewer >= other.viewer
-                && self.docker >= other.docker
-                && other.roles.iter().all(|role| self.covers_role(role))
-                && other.users.iter().all(|user| self.covers_user(user))
-    }
-
-    /// Whether it covers a role: by its name, or by that of a role above it.
-    #[must_use]
-    pub fn covers_role(&self, role: &str) -> bool {
-        self.roles.iter().any(|granted| {
-            let below = role.strip_prefix(granted.as_str());
-            granted == ALL || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        })
-    }
-
-    /// Whether it covers a user. Only the same name does: another one for the same user could be
-    /// somebody else on a node.
-    #[must_use]
-    pub fn covers_user(&self, user: &str) -> bool {
-        self.users.iter().any(|granted| granted == ALL || granted == user)
     }
 }
 

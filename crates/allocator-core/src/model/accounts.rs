@@ -1,9 +1,7 @@
 //! What each person holds in each role that has a share. All their jobs, services and frameworks count together.
 
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::slot::{AccountSlot, RoleSlot},
-};
+use crate::model::slot::{AccountSlot, RoleSlot};
+use headroom_types::{resources::Amounts, time::Time};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Above this many accounts, the idle ones are dropped with their past use. The bounds on seats and tasks limit the

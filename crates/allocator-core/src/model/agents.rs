@@ -1,19 +1,18 @@
 //! Agents: one slot each, with columns beside the slots for what scans look at.
 
 use crate::{
-    amounts::{
-        ids::AgentId,
-        resources::{Amounts, Resources},
-        slots::SlotSet,
-        table::Table,
-        time::Time,
-    },
+    collections::{slots::SlotSet, table::Table},
     model::{
         filter::{Filters, Hides},
         fit::{Columns, Rank},
         shared_gpus::GpuNumber,
         slot::SeatSlot,
     },
+};
+use headroom_types::{
+    ids::AgentId,
+    resources::{Amounts, Resources},
+    time::Time,
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -180,7 +179,7 @@ impl Agents {
         let special = agent.total.amounts.gpus_milli() > 0
             || agent.node.domain.is_some()
             || agent.report.refuses_results
-            || crate::model::allowed_users::restricts_users(&agent.node.attributes);
+            || headroom_types::allowed_users::restricts_users(&agent.node.attributes);
         self.special.set(slot, special);
         if self.refusing_results.contains(slot) && !agent.report.refuses_results {
             self.dirty.insert(slot);

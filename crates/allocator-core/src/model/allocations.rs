@@ -1,8 +1,8 @@
 //! Updates the allocations of agent, framework and role together. No other code changes them.
 
-use crate::{
-    amounts::resources::Resources,
-    model::reservation::{Kind, Parts, Tag},
+use headroom_types::{
+    reservation::{Kind, Parts, Tag},
+    resources::Resources,
 };
 
 /// Whether resources are allocated to an offer or to a task.
@@ -138,10 +138,8 @@ fn is_dynamic(tag: &Tag) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        amounts::resources::Amounts,
-        model::{allocations::Holder, reservation::Reservation},
-    };
+    use crate::model::allocations::Holder;
+    use headroom_types::{reservation::Reservation, resources::Amounts};
 
     fn cpus(cpus: u64) -> Resources {
         Amounts::of(cpus, 0).into()

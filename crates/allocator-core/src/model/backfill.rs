@@ -3,9 +3,10 @@
 //! Each step plans all reservations again ([`crate::policy::schedule`]), so none is stored.
 
 use crate::{
-    amounts::{resources::Amounts, slots::SlotSet, time::Time},
+    collections::slots::SlotSet,
     model::{quota::UNLIMITED, slot::SeatSlot},
 };
+use headroom_types::{resources::Amounts, time::Time};
 use std::collections::BTreeMap;
 
 /// One agent's capacity for the waiting requests of one seat.

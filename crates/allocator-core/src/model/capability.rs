@@ -1,10 +1,8 @@
 //! What a framework knows to handle, and so may be offered (Mesos' framework capabilities; being lent
 //! to has its own fields in [`crate::model::command::FrameworkInfo`]).
 
-use crate::{
-    amounts::resources::Amounts,
-    model::domain::{self, Domain},
-};
+use crate::model::domain::{self, Domain};
+use headroom_types::resources::Amounts;
 
 /// What a framework said that it knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,21 +1,22 @@
 //! The core's input: commands, and the descriptions they carry.
 
-use crate::{
-    amounts::ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
-    model::{
-        accept::AcceptActions,
-        access::AccessChange,
-        agent_status::Drain,
-        gang::Gang,
-        inverse::Answer,
-        lending::{LendingMode, LendingScope},
-        limits::{Limit, LimitScope},
-        maintenance::{MachineId, Window},
-        quota::Quota,
-        reservation::Operation,
-        tasks::{TaskState, TaskStatus},
-        volume::VolumeName,
-    },
+use crate::model::{
+    accept::AcceptActions,
+    access::AccessChange,
+    agent_status::Drain,
+    gang::Gang,
+    inverse::Answer,
+    lending::{LendingMode, LendingScope},
+    limits::{Limit, LimitScope},
+    maintenance::{MachineId, Window},
+    quota::Quota,
+    volume::VolumeName,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
+    report::{AgentReport, Usage},
+    reservation::Operation,
+    task_status::{TaskState, TaskStatus},
 };
 use std::time::Duration;
 
@@ -24,7 +25,6 @@ pub use crate::model::{
     expected_agent::ExpectedAgent,
     framework_info::{FrameworkInfo, MAX_FRAMEWORK_INFO_BYTES, TaskTerms},
     hello::{AgentHello, HeldTask},
-    report::{AgentReport, GpuUsage, ImageKey, ImageState, TaskUsage, Usage},
     want::Want,
 };
 

@@ -1,18 +1,13 @@
 //! All that leaves the core, by who receives it. [`crate::gate`] says when it may leave.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
-        resources::Resources,
-    },
-    model::{
-        feedback::OperationStatus,
-        inverse::InverseOffer,
-        node::Node,
-        record::Record,
-        reservation::Parts,
-        tasks::{EndedTask, TaskStatus},
-    },
+use crate::model::{
+    feedback::OperationStatus, inverse::InverseOffer, node::Node, record::Record, tasks::EndedTask,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
+    reservation::Parts,
+    resources::Resources,
+    task_status::TaskStatus,
 };
 use std::{sync::Arc, time::Duration};
 use thiserror::Error;
@@ -145,7 +140,7 @@ pub struct OfferMade {
     pub executors: Vec<Arc<str>>,
     /// Lent, and the framework asked to be told.
     pub revocable: bool,
-    /// Of lent resources: [`crate::model::report::AgentReport::risk_milli`].
+    /// Of lent resources: [`headroom_types::report::AgentReport::risk_milli`].
     pub risk_milli: Option<u16>,
     /// How long it stands.
     pub expires_in: Duration,

@@ -1,6 +1,7 @@
 //! Epochs tell the terms of all allocators of a cluster apart, in every id and order.
 
-use crate::{amounts::ids::MAX_EPOCH, model::record::Record};
+use crate::model::record::Record;
+use headroom_types::ids::MAX_EPOCH;
 use std::time::Duration;
 
 /// Ids and agents may bring epochs up to this one. What others say never uses up the rest.
@@ -62,7 +63,8 @@ impl Epoch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{amounts::ids, model::command::FrameworkInfo};
+    use crate::model::command::FrameworkInfo;
+    use headroom_types::ids;
 
     #[test]
     fn an_epoch_begins_above_all_that_was_heard_of() {

@@ -5,12 +5,10 @@
 //! of one id on an agent, one on promised and one on lent resources. The agent can then preempt the
 //! lent one without touching the other.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, TaskHandle},
-        resources::Resources,
-    },
-    model::reservation::Parts,
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    reservation::Parts,
+    resources::Resources,
 };
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Where a framework expects a task that it asks about.
 
-use crate::amounts::ids::AgentId;
+use headroom_types::ids::AgentId;
 use std::sync::Arc;
 
 /// The agent on which a framework expects a task.

@@ -1,6 +1,6 @@
 //! Results of operations, until their frameworks have acknowledged them.
 
-use crate::amounts::ids::AgentId;
+use headroom_types::ids::AgentId;
 use std::{sync::Arc, time::Duration};
 
 /// The bound on unacknowledged results of one framework. A further result is sent once.

@@ -8,10 +8,8 @@
 //! filters of an agent lie together: declined amounts, mostly equal, are stored once with one bit a
 //! seat. 16 bytes a filter hold its end, in order of time.
 
-use crate::{
-    amounts::{resources::Amounts, slots::SlotSet, time::Time},
-    model::slot::SeatSlot,
-};
+use crate::{collections::slots::SlotSet, model::slot::SeatSlot};
+use headroom_types::{resources::Amounts, time::Time};
 use smallvec::SmallVec;
 use std::{collections::VecDeque, time::Duration};
 

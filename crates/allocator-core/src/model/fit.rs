@@ -17,12 +17,11 @@
 //! stands in place of its size. It spreads tasks, and fills the largest agents last. While there are wide requests, it
 //! packs them instead among the agents that are about as calm.
 
-use crate::amounts::{
-    kind::KINDS,
-    resources::Amounts,
-    scale::{Scale, weighed},
-    slots::{SlotSet, SparseSlotSet},
+use crate::{
+    collections::slots::{SlotSet, SparseSlotSet},
+    model::scale::{Scale, weighed},
 };
+use headroom_types::{kind::KINDS, resources::Amounts};
 use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Number of agents that the scan compares at once.

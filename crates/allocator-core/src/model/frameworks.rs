@@ -2,20 +2,20 @@
 //! role: see [`crate::model::seat`].
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, TaskHandle},
-        lookup::ByName,
-        table::Table,
-        time::Time,
-    },
+    collections::{lookup::ByName, table::Table},
     model::{
         executor::ExecutorKey,
         feedback::Told,
         framework_info::FrameworkInfo,
         hello::HeldTask,
         slot::SeatSlot,
-        tasks::{Task, TaskState, Tasks},
+        tasks::{Task, Tasks},
     },
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::TaskState,
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeMap, sync::Arc};

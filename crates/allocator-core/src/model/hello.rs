@@ -1,14 +1,13 @@
 //! How an agent introduces itself: with its node and its tasks.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, TaskHandle},
-        resources::Resources,
-    },
-    model::{
-        domain::Domain, executor::Kind, framework_info::FrameworkInfo, reservation::Parts,
-        shared_gpus::GpuNumber, tasks::status::TaskState,
-    },
+use crate::model::{
+    domain::Domain, executor::Kind, framework_info::FrameworkInfo, shared_gpus::GpuNumber,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    reservation::Parts,
+    resources::Resources,
+    task_status::TaskState,
 };
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,12 +1,10 @@
 //! Inverse offers: the allocator asks frameworks to leave an agent before its machine becomes
 //! unavailable. The answer binds nobody: operators read it before they take the machine down.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, InverseOfferId},
-        time::Time,
-    },
-    model::node::Node,
+use crate::model::node::Node;
+use headroom_types::{
+    ids::{AgentId, FrameworkId, InverseOfferId},
+    time::Time,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

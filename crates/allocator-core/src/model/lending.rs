@@ -2,7 +2,7 @@
 //!
 //! Frameworks of a role get lent resources of an agent only while all three switches are on.
 
-use crate::amounts::ids::AgentId;
+use headroom_types::ids::AgentId;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

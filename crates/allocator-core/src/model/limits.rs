@@ -1,7 +1,8 @@
 //! Limits on what a role or a user holds, on their tasks' run time, and on their live jobs. Unlike a
 //! [quota](crate::model::quota), they count lent resources too.
 
-use crate::{amounts::resources::Amounts, model::quota::UNLIMITED};
+use crate::model::quota::UNLIMITED;
+use headroom_types::resources::Amounts;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The bound on limits. A further one is refused.

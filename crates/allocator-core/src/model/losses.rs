@@ -1,9 +1,7 @@
 //! Silent agents: those that wait to be declared lost, and the recent losses.
 
-use crate::{
-    amounts::{ids::AgentId, time::Time},
-    model::agents::Agent,
-};
+use crate::model::agents::Agent;
+use headroom_types::{ids::AgentId, time::Time};
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,

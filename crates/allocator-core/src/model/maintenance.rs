@@ -1,6 +1,7 @@
 //! Maintenance: when machines are to be unavailable, and which are down.
 
-use crate::{amounts::names::MAX_NAME_BYTES, model::node::Node};
+use crate::model::node::Node;
+use headroom_types::names::MAX_NAME_BYTES;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

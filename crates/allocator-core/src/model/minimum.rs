@@ -1,7 +1,7 @@
 //! The minimum of an offer: one of several sets of amounts must be in the offer (Mesos:
 //! `min_allocatable_resources`, set for a framework or for the cluster).
 
-use crate::amounts::resources::Amounts;
+use headroom_types::resources::Amounts;
 use thiserror::Error;
 
 /// The least CPUs and memory of an offer to a framework that has not said what it wants. Mesos

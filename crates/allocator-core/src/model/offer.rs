@@ -2,15 +2,14 @@
 //! Making them is in `machine/offers`.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, OfferId},
-        resources::Resources,
-        slots::SlotSet,
-        time::Time,
-    },
-    model::{
-        effect::OfferMade, node::Node, reservation::Parts, shared_gpus::GpuNumber, slot::SeatSlot,
-    },
+    collections::slots::SlotSet,
+    model::{effect::OfferMade, node::Node, shared_gpus::GpuNumber, slot::SeatSlot},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId},
+    reservation::Parts,
+    resources::Resources,
+    time::Time,
 };
 use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
@@ -222,7 +221,7 @@ pub const MAX_WANTS_AN_OFFER: usize = 1_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::amounts::ids::Ids;
+    use headroom_types::ids::Ids;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! How frameworks answer offers, and how many of them never did.
 
-use crate::amounts::time::Time;
+use headroom_types::time::Time;
 
 /// More frameworks than this that have never answered are a crowd.
 const CROWD: usize = 16;

@@ -1,12 +1,9 @@
 //! Offered resources, and the reserved part of them.
 
-use crate::{
-    amounts::resources::Resources,
-    model::{
-        agents::Agent,
-        offer::Offer,
-        reservation::{Parts, Tag},
-    },
+use crate::model::{agents::Agent, offer::Offer};
+use headroom_types::{
+    reservation::{Parts, Tag},
+    resources::Resources,
 };
 
 /// Reserved parts and all else, as operations see an agent or an offer.

@@ -1,6 +1,6 @@
 //! Predicted peaks of guaranteed tasks, added up.
 
-use crate::{amounts::resources::Amounts, model::report::Usage};
+use headroom_types::{report::Usage, resources::Amounts};
 
 /// The sum of predicted peaks of one or more guaranteed tasks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Requests about tasks that this allocator does not know, until their agents have returned.
 
-use crate::amounts::ids::{AgentId, FrameworkId};
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

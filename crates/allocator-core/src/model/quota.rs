@@ -4,7 +4,7 @@
 //! in Mesos: allocated plus reserved). Lent resources count for neither: they can be reclaimed at any
 //! time.
 
-use crate::amounts::{
+use headroom_types::{
     kind::KINDS,
     resources::{AmountError, Amounts},
 };

@@ -1,6 +1,6 @@
 //! The most that a node has lent within a day or two.
 
-use crate::amounts::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Owners have their busy and their quiet hours within this time.

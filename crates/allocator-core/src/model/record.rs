@@ -5,22 +5,23 @@
 
 mod stored;
 
-use crate::{
-    amounts::ids::{self, AgentId, FrameworkId},
-    model::{
-        access::{Closing, Credential, Grant, Revoked},
-        agent_status::Standing,
-        command::AgentHello,
-        framework_info::FrameworkInfo,
-        lending::{LendingMode, LendingScope},
-        limits::{Limit, LimitScope},
-        maintenance::Maintenance,
-        quota::Quota,
-        reply::Refusal,
-        reservation::Parts,
-        secrets::{SealedSecret, SecretId},
-        volume::VolumeName,
-    },
+use crate::model::{
+    access::{Closing, Credential, Revoked},
+    agent_status::Standing,
+    command::AgentHello,
+    framework_info::FrameworkInfo,
+    lending::{LendingMode, LendingScope},
+    limits::{Limit, LimitScope},
+    maintenance::Maintenance,
+    quota::Quota,
+    reply::Refusal,
+    volume::VolumeName,
+};
+use headroom_authorization::grant::Grant;
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId},
+    reservation::Parts,
+    secrets::{SealedSecret, SecretId},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, sync::Arc};

@@ -1,8 +1,9 @@
 //! What a command gives back at once: a reply, or why it was refused.
 
-use crate::{
-    amounts::ids::{AgentId, FrameworkId},
-    model::{limits::LimitScope, reservation::Fault},
+use crate::model::limits::LimitScope;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    reservation::Fault,
 };
 use thiserror::Error;
 

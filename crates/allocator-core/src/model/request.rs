@@ -1,10 +1,10 @@
 //! What a task needs of one agent, before it is known which ports it gets.
 
-use crate::amounts::{
+use headroom_types::{
     ports::Ports,
+    report::ImageKey,
     resources::{Amounts, Resources},
 };
-use crate::model::report::ImageKey;
 use std::{fmt, sync::Arc};
 
 /// The resources that a framework requests for a task.

@@ -2,13 +2,7 @@
 //! minimum. These checks come before any counting of resources.
 
 use crate::{
-    amounts::{
-        ids::{FrameworkId, OfferId},
-        resources::Amounts,
-        slots::SlotSet,
-        table::Table,
-        time::Time,
-    },
+    collections::{slots::SlotSet, table::Table},
     model::{
         capability::Capabilities,
         constraint::Constraints,
@@ -19,6 +13,11 @@ use crate::{
         slot::{AccountSlot, FrameworkSlot, RoleSlot},
         wants::Wants,
     },
+};
+use headroom_types::{
+    ids::{FrameworkId, OfferId},
+    resources::Amounts,
+    time::Time,
 };
 use std::collections::VecDeque;
 

@@ -7,7 +7,6 @@
 //! An agent's free GPUs are one metric: its whole ones, plus the largest free part of a shared one.
 //! A request for whole GPUs or for a share fits on the agent exactly if it is no larger than that.
 
-use crate::amounts::resources::Amounts;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// All of a GPU, in thousandths.
@@ -62,21 +61,6 @@ impl SharedGpus {
     pub(crate) fn fit(&self, in_use_milli: u64, total_milli: u64) -> bool {
         self.0.values().all(|held| (1..=WHOLE_MILLI).contains(held))
             && in_use_milli + self.rests_milli().sum::<u64>() <= total_milli
-    }
-}
-
-impl Amounts {
-    /// Without the part of a GPU that only a share can use.
-    #[must_use]
-    pub(crate) fn with_whole_gpus(self) -> Self {
-        self.with_gpus(self.gpus_milli() / WHOLE_MILLI * WHOLE_MILLI)
-    }
-
-    /// Whether one offer can be for both: a share of a GPU is the only one in its offer.
-    pub(crate) const fn can_join(self, other: Self) -> bool {
-        self.has_whole_gpus() && other.has_whole_gpus()
-            || self.gpus_milli() == 0
-            || other.gpus_milli() == 0
     }
 }
 

@@ -1,31 +1,28 @@
 //! All tables together.
 
 use crate::model::record::KnownAgent;
-use crate::{
-    amounts::{ids::AgentId, time::Time},
-    model::{
-        access::Access,
-        accounts::Accounts,
-        agent_status::Standing,
-        agents::{Agent, Agents},
-        backfill::Reservations,
-        frameworks::Frameworks,
-        inverse::InverseOffers,
-        ledger::Ledger,
-        lending::{LendingMode, LendingSwitches},
-        limits::Limits,
-        losses::Losses,
-        maintenance::Maintenance,
-        offer::Offers,
-        reservation::Parts,
-        roles::Roles,
-        seat::Seats,
-        settings::Settings,
-        slot::RoleSlot,
-        tasks::Tasks,
-        volume::VolumeName,
-    },
+use crate::model::{
+    access::Access,
+    accounts::Accounts,
+    agent_status::Standing,
+    agents::{Agent, Agents},
+    backfill::Reservations,
+    frameworks::Frameworks,
+    inverse::InverseOffers,
+    ledger::Ledger,
+    lending::{LendingMode, LendingSwitches},
+    limits::Limits,
+    losses::Losses,
+    maintenance::Maintenance,
+    offer::Offers,
+    roles::Roles,
+    seat::Seats,
+    settings::Settings,
+    slot::RoleSlot,
+    tasks::Tasks,
+    volume::VolumeName,
 };
+use headroom_types::{ids::AgentId, reservation::Parts, time::Time};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -1,28 +1,25 @@
 //! Tasks: one launch each, on one agent, of one framework.
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId, TaskHandle},
-        lookup::{ById, sorted},
-        resources::{Amounts, Resources},
-        time::Time,
-    },
+    collections::lookup::{ById, sorted},
     model::{
         effect::order::AgentOrder,
         executor::Kind,
         peaks::Peaks,
-        report::TaskUsage,
-        reservation::Parts,
         shared_gpus::GpuNumber,
         slot::{AccountSlot, RoleSlot},
         unconfirmed::Unconfirmed,
     },
 };
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::TaskUsage,
+    reservation::Parts,
+    resources::{Amounts, Resources},
+    task_status::{Reason, TaskState, TaskStatus},
+    time::Time,
+};
 use std::{collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
-
-pub(crate) mod status;
-
-pub use status::{CheckResult, Eviction, NotAState, Reason, TaskState, TaskStatus};
 
 pub(crate) fn whole_seconds(time: Duration) -> u32 {
     u32::try_from(time.as_secs()).unwrap_or(u32::MAX)

@@ -1,6 +1,6 @@
 //! Tasks of partition-aware frameworks on agents that do not answer.
 
-use crate::amounts::ids::{AgentId, FrameworkId};
+use headroom_types::ids::{AgentId, FrameworkId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

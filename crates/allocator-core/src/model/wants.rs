@@ -1,9 +1,7 @@
 //! A framework's requests for resources. Some wait, others have an offer.
 
-use crate::{
-    amounts::{ids::OfferId, resources::Amounts, time::Time},
-    model::{gang::Gang, request::Request},
-};
+use crate::model::{gang::Gang, request::Request};
+use headroom_types::{ids::OfferId, resources::Amounts, time::Time};
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 /// Maximum number of requests per framework.

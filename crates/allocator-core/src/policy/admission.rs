@@ -1,17 +1,17 @@
 //! Decides which agents can be offered to a framework, by its capabilities, constraints and
 //! minimum. These checks come before any counting of resources.
 
-use crate::{
-    amounts::resources::Amounts,
-    model::{
-        agents::Agent,
-        allowed_users::{Exclusion, exclusion, refuses_docker},
-        capability::Lack,
-        constraint::{Constraint, Predicate, Selector, Subject},
-        domain::Domain,
-        minimum::SMALLEST,
-        seat::Seat,
-    },
+use crate::model::{
+    agents::Agent,
+    capability::Lack,
+    constraint::{Constraint, Predicate, Selector, Subject},
+    domain::Domain,
+    minimum::SMALLEST,
+    seat::Seat,
+};
+use headroom_types::{
+    allowed_users::{Exclusion, exclusion, refuses_docker},
+    resources::Amounts,
 };
 use std::fmt;
 

@@ -4,11 +4,6 @@
 //! turn it is.
 
 use crate::{
-    amounts::{
-        ids::FrameworkId,
-        ports::Ports,
-        resources::{Amounts, Resources},
-    },
     model::{
         agent_status::Standing,
         agents::Agent,
@@ -22,6 +17,11 @@ use crate::{
         wants::{Wanted, Wants},
     },
     policy::{limits::Limited, quota_limits::HeldBackBy},
+};
+use headroom_types::{
+    ids::FrameworkId,
+    ports::Ports,
+    resources::{Amounts, Resources},
 };
 use std::sync::Arc;
 

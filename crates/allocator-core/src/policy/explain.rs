@@ -5,12 +5,6 @@ mod held_back;
 mod lent;
 
 use crate::{
-    amounts::{
-        ids::{AgentId, FrameworkId},
-        kind::ResourceKind,
-        resources::{Amounts, Resources},
-        time::Time,
-    },
     model::{
         agents::Agent,
         capability::Lack,
@@ -21,10 +15,16 @@ use crate::{
         request::Request,
         seat::{Seat, SeatSlot},
         state::State,
-        tasks::TaskState,
         wants::{Wanted, Wants},
     },
     policy::{admission::Barrier, eligibility::Candidate, quota_limits::HeldBackBy},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    kind::ResourceKind,
+    resources::{Amounts, Resources},
+    task_status::TaskState,
+    time::Time,
 };
 
 /// What stands between a framework or a task and its resources.
@@ -56,8 +56,6 @@ pub enum Visibility {
 const BEING_OFFERED: &str = "it is being offered";
 /// Its operator started it with `--lend-only`.
 const LENDS_ONLY: &str = "it only lends (`headroom run --revocable`)";
-/// The `lending_reason` of an agent without cgroups. Agents of all releases send these words.
-pub const NO_CGROUPS: &str = "the agent has no cgroups, so it cannot reclaim lent resources";
 const LIST_LIMITS: &str = "`headroom limit list` shows the limits, and what counts for them";
 /// So many agents are named one by one.
 const MAX_AGENTS_NAMED: usize = 50;

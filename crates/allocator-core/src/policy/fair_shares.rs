@@ -4,15 +4,14 @@
 //! Only those count who hold some, or wait for some that they could get. It does not depend on how much they ask for, so a
 //! preemption changes nobody's fair share, and cannot be undone by the next one.
 
-use crate::{
-    amounts::{resources::Amounts, scale::Scale},
-    model::{
-        accounts::Account,
-        roles::WEIGHT_ONE,
-        slot::{AccountSlot, RoleSlot},
-        state::State,
-    },
+use crate::model::{
+    accounts::Account,
+    roles::WEIGHT_ONE,
+    scale::Scale,
+    slot::{AccountSlot, RoleSlot},
+    state::State,
 };
+use headroom_types::resources::Amounts;
 
 /// Shares that differ by less are equal: thousandths of a CPU do not divide evenly.
 const ROUNDING: f64 = 1e-9;

@@ -11,19 +11,17 @@
 mod seats;
 
 use crate::{
-    amounts::{
-        resources::Amounts,
-        scale::{Scale, Share},
-        slots::SlotSet,
-    },
+    collections::slots::SlotSet,
     model::{
         quota::UNLIMITED,
         roles::{RoleSlot, Roles, WEIGHT_ONE},
+        scale::{Scale, Share},
         seat::{Seat, SeatSlot, Seats},
         slot::AccountSlot,
         state::State,
     },
 };
+use headroom_types::resources::Amounts;
 use seats::{ByShare, Entry, Position, SeatOrder};
 use smallvec::SmallVec;
 use std::{

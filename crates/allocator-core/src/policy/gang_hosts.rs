@@ -1,10 +1,10 @@
 //! Whether the agents could hold a gang if nothing else ran on them.
 
 use crate::{
-    amounts::{kind::KINDS, resources::Amounts},
     model::{agents::Agent, seat::SeatSlot, state::State},
     policy::eligibility::Candidate,
 };
+use headroom_types::{kind::KINDS, resources::Amounts};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {

@@ -2,13 +2,14 @@
 
 use crate::model::gang::Gang;
 use crate::{
-    amounts::{resources::Amounts, slots::SlotSet},
+    collections::slots::SlotSet,
     model::{
         filter::Hides, offered_resources::OfferedResources, seat::SeatSlot, state::State,
         wants::Wanted,
     },
     policy::{eligibility::Candidate, quota_limits::HeldBackBy},
 };
+use headroom_types::resources::Amounts;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The offers for a gang.

@@ -1,12 +1,10 @@
 //! Who may have shares of GPUs, and what shared GPUs leave for others.
 
-use crate::{
-    amounts::resources::Amounts,
-    model::{
-        agents::Agent, command::Want, reply::Refusal, roles::RoleSlot, shared_gpus::SharedGpus,
-        state::State,
-    },
+use crate::model::{
+    agents::Agent, command::Want, reply::Refusal, roles::RoleSlot, shared_gpus::SharedGpus,
+    state::State,
 };
+use headroom_types::resources::Amounts;
 
 impl State {
     /// What an agent's tasks hold, with the rest of each GPU that they share: nobody else can be

@@ -1,10 +1,8 @@
 //! Prefers the nodes that have a task's image, among those whose lent CPUs are idle. No task waits for one of them.
 
 use super::overcommit::rounds_up;
-use crate::{
-    amounts::resources::Amounts,
-    model::{agents::Agent, request::Request, state::State},
-};
+use crate::model::{agents::Agent, request::Request, state::State};
+use headroom_types::resources::Amounts;
 
 /// A preemption costs more than a pull. So lent work follows its image only to a node that is about as calm as the best.
 const MAX_EXTRA_RISK_MILLI: u16 = 20;

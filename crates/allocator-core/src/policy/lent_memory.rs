@@ -4,14 +4,12 @@
 //! a later one, which is why all of them finish in the end.
 
 use crate::{
-    amounts::ids::{FrameworkId, TaskHandle},
-    model::{
-        agents::Agent,
-        request::Request,
-        state::State,
-        tasks::{Task, TaskState},
-    },
+    model::{agents::Agent, request::Request, state::State, tasks::Task},
     policy::overcommit::ceiling,
+};
+use headroom_types::{
+    ids::{FrameworkId, TaskHandle},
+    task_status::TaskState,
 };
 
 /// A lent task's memory, in thousandths of a MiB.

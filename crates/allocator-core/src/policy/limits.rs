@@ -1,23 +1,21 @@
 //! What the [limits](crate::model::limits) of a user and of their roles leave, and a person's part of shared bounds.
 
-use crate::{
-    amounts::{
-        ids::FrameworkId,
-        resources::Amounts,
-        time::{Time, millis},
-    },
-    model::{
-        accounts::Account,
-        frameworks::MAX_FRAMEWORKS,
-        limits::{Limit, LimitScope},
-        quota::UNLIMITED,
-        reply::Refusal,
-        roles::{MAX_ROLES, Role},
-        seat::{MAX_SEATS, Seat},
-        slot::{AccountSlot, RoleSlot},
-        state::State,
-        tasks::Task,
-    },
+use crate::model::{
+    accounts::Account,
+    frameworks::MAX_FRAMEWORKS,
+    limits::{Limit, LimitScope},
+    quota::UNLIMITED,
+    reply::Refusal,
+    roles::{MAX_ROLES, Role},
+    seat::{MAX_SEATS, Seat},
+    slot::{AccountSlot, RoleSlot},
+    state::State,
+    tasks::Task,
+};
+use headroom_types::{
+    ids::FrameworkId,
+    resources::Amounts,
+    time::{Time, millis},
 };
 use std::time::Duration;
 

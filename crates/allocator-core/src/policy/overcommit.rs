@@ -9,14 +9,11 @@
 //! Memory that no task has requested is revocable whatever the forecast, unless the system uses it:
 //! else a short burst of another program would keep idle CPUs from being lent.
 
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::{
-        agents::Agent,
-        command::{AgentReport, Usage},
-        peaks::Peaks,
-        settings::Settings,
-    },
+use crate::model::{agents::Agent, peaks::Peaks, settings::Settings};
+use headroom_types::{
+    report::{AgentReport, Usage},
+    resources::Amounts,
+    time::Time,
 };
 
 /// Maximum age of an agent's last report, in steps. After that, the agent has no revocable

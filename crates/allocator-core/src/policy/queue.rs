@@ -1,8 +1,7 @@
 //! The queue as people see it: what each user holds, the order of what waits, and when that is likely to start.
 
 use crate::{
-    amounts::{ids::FrameworkId, resources::Amounts, scale::Scale, time::Time},
-    model::{frameworks::Framework, seat::SeatSlot, slot::AccountSlot, state::State},
+    model::{frameworks::Framework, scale::Scale, seat::SeatSlot, slot::AccountSlot, state::State},
     policy::{
         fair_shares::FairShares,
         schedule::{
@@ -14,6 +13,7 @@ use crate::{
         },
     },
 };
+use headroom_types::{ids::FrameworkId, resources::Amounts, time::Time};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},

@@ -4,13 +4,13 @@
 //! others.
 
 use crate::{
-    amounts::resources::Amounts,
     model::{
         quota::{Quota, UNLIMITED},
         roles::{RoleSlot, Roles},
     },
     policy::limits::Limited,
 };
+use headroom_types::resources::Amounts;
 
 /// Who kept an offer small or away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

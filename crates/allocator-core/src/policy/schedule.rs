@@ -17,7 +17,7 @@ mod victims;
 pub(crate) mod wait;
 
 use crate::{
-    amounts::{ids::TaskHandle, resources::Amounts, slots::SlotSet},
+    collections::slots::SlotSet,
     model::{
         backfill::Reservation,
         slot::{AccountSlot, SeatSlot},
@@ -26,6 +26,7 @@ use crate::{
     policy::{fair_shares::FairShares, fairness::Order},
 };
 use demand::Demand;
+use headroom_types::{ids::TaskHandle, resources::Amounts};
 use nodes::Node;
 use planner::Planner;
 use std::{

@@ -1,10 +1,8 @@
 //! Trial offers: while offers expire, a crowd of frameworks that have never answered one is only tried
 //! with a small offer each. With the first answer they get whole ones.
 
-use crate::{
-    amounts::resources::Amounts,
-    model::{minimum::SMALLEST, seat::Seat, state::State},
-};
+use crate::model::{minimum::SMALLEST, seat::Seat, state::State};
+use headroom_types::resources::Amounts;
 
 /// A small offer is this part of an agent, or [`SMALLEST`].
 const SMALL_PART: u64 = 256;

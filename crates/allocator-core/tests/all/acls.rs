@@ -1,6 +1,6 @@
 //! Mesos' rules: its documented examples, written anew, and random rules against a slow evaluator.
 
-use headroom_allocator_core::acls::{Acls, Act, Entity, Rule};
+use headroom_authorization::acls::{Acls, Act, Entity, Rule};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 

@@ -3,10 +3,9 @@
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo},
     effect::Effect,
-    ids::AgentId,
     machine::{Machine, Refusal, Reply, Settings},
-    time::Time,
 };
+use headroom_types::{ids::AgentId, time::Time};
 
 pub(crate) struct Cluster {
     pub(crate) machine: Machine,

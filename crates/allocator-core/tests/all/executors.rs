@@ -4,16 +4,17 @@
 use crate::support::{Cluster, UUID, hello, info};
 use headroom_allocator_core::{
     accept::AcceptActions,
-    command::{
-        AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, TaskUsage, Usage,
-    },
+    command::{AgentHello, Command, FrameworkInfo, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder},
     executor::{Executor, Kind},
-    ids::{AgentId, TaskHandle},
     machine::{Machine, Refusal, Settings},
+};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
     reservation::{Parts, Reservation, Tag},
     resources::{Amounts, Resources},
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::{sync::Arc, time::Duration};

@@ -6,6 +6,8 @@ use headroom_allocator_core::{
     command::Command,
     effect::{Effect, FrameworkEvent},
     feedback::{FEEDBACK_RETRY, MAX_UNACKNOWLEDGED, OperationId, OperationState, OperationStatus},
+};
+use headroom_types::{
     ids::AgentId,
     reservation::{Operation, Reservation, Tag},
     resources::Amounts,

@@ -5,13 +5,15 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     gang::Gang,
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Reply, Settings},
-    ports::Ports,
     quota::{Quota, UNLIMITED},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    ports::Ports,
     reservation::{Operation, Reservation, Tag},
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use proptest::prelude::*;
@@ -38,10 +40,7 @@ impl Cluster {
             let ports = Ports::from_ranges(&[(31_000, 31_099)]).unwrap();
             let hello = AgentHello {
                 hostname: format!("n{at}"),
-                total: headroom_allocator_core::resources::Resources {
-                    amounts: slots(*size),
-                    ports,
-                },
+                total: headroom_types::resources::Resources { amounts: slots(*size), ports },
                 attributes: [("rack".to_owned(), format!("r{}", at / 2))].into(),
                 ..AgentHello::default()
             };

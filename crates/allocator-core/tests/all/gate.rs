@@ -6,12 +6,14 @@ use headroom_allocator_core::{
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::Kind,
     gate::{Gate, Leaving, MAX_STORING_STEPS, MAX_WAITING, Ticket},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::Reply,
     record::{KnownAgent, Record},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
     reservation::{Operation, Parts, Reservation, Tag, Volume},
     resources::Amounts,
-    tasks::TaskState,
+    task_status::TaskState,
 };
 use proptest::prelude::*;
 use std::{collections::BTreeMap, time::Duration};

@@ -6,12 +6,14 @@ use headroom_allocator_core::{
     effect::{AgentOrder, Effect, FrameworkEvent, LaunchOrder, OfferMade},
     executor::Kind,
     gang::Gang,
-    ids::{AgentId, FrameworkId},
     machine::{Machine, Reply, Settings},
     record::Record,
-    resources::Amounts,
     shared_gpus::GpuNumber,
-    tasks::{Reason, TaskState, TaskStatus},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    resources::Amounts,
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use proptest::prelude::*;

@@ -1,15 +1,15 @@
 //! Nodes, and jobs that launch on each offer.
 
 use headroom_allocator_core::{
-    command::{
-        AgentHello, AgentReport, Caller, Command, FrameworkInfo, RequestedTask, TaskTerms, Usage,
-        Want,
-    },
+    command::{AgentHello, Caller, Command, FrameworkInfo, RequestedTask, TaskTerms, Want},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Refusal, Reply, Settings},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::{AgentReport, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{

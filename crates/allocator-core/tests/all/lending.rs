@@ -2,16 +2,18 @@
 
 use headroom_allocator_core::{
     command::{
-        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask,
-        RequestedTask, TaskUsage, Usage, Want,
+        AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, RequestedTask, Want,
     },
     effect::{AgentOrder, Effect, Fact, FrameworkEvent, OfferMade},
-    forecast::{DayPeak, Warmup},
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Machine, Refusal, Settings},
     record::Record,
+};
+use headroom_types::{
+    forecast::{DayPeak, Warmup},
+    ids::{AgentId, FrameworkId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{sync::Arc, time::Duration};

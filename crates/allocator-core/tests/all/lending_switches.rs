@@ -2,17 +2,20 @@
 
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
-    command::{AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, Usage},
+    command::{Command, FrameworkInfo, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
-    ids::TaskHandle,
     lending::{
         LendingMode::{self, Off, On, Shadow},
         LendingScope,
     },
     machine::{Machine, Settings},
     record::Record,
+};
+use headroom_types::{
+    ids::TaskHandle,
+    report::{AgentReport, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::{sync::Arc, time::Duration};

@@ -3,11 +3,11 @@
 use crate::job_cluster::{Cluster, Job, endless, job};
 use headroom_allocator_core::{
     command::{Command, FrameworkInfo},
-    kind::ResourceKind,
     limits::{Limit, LimitScope, MAX_LIMITS},
     machine::Refusal,
     seat::MAX_SEATS,
 };
+use headroom_types::kind::ResourceKind;
 use std::time::Duration;
 
 fn of_cpus(cpus: u64) -> Option<Limit> {

@@ -7,9 +7,11 @@ use headroom_allocator_core::{
     effect::{AgentOrder, Effect, FrameworkEvent},
     epoch::Epoch,
     feedback::OperationState,
-    ids::{self, AgentId, FrameworkId},
     machine::{Machine, Reply, Settings},
-    tasks::TaskState,
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId},
+    task_status::TaskState,
     time::Time,
 };
 use std::time::Duration;

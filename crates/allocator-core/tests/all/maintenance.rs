@@ -5,13 +5,15 @@ use headroom_allocator_core::{
     agent_status::Drain,
     command::{AgentHello, Command, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
-    ids::{AgentId, InverseOfferId},
     inverse::Answer,
     machine::Refusal,
     maintenance::{MachineId, Unavailability, Window},
     record::Record,
+};
+use headroom_types::{
+    ids::{AgentId, InverseOfferId},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::time::Duration;

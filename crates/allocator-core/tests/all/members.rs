@@ -5,9 +5,8 @@ use headroom_allocator_core::{
     access::{AccessChange, Credential, Guest, Holder, Joining, Terms},
     command::{AgentHello, Command, HeldTask, RequestedTask},
     machine::Refusal,
-    resources::Amounts,
-    tasks::TaskState,
 };
+use headroom_types::{resources::Amounts, task_status::TaskState};
 
 #[test]
 fn no_member_takes_the_place_of_an_agent_without_a_key() {

@@ -1,16 +1,16 @@
 //! Tests of promotion: a running task on lent resources gets promised ones.
 
 use headroom_allocator_core::{
-    command::{
-        AgentHello, AgentReport, Caller, Command, FrameworkInfo, HeldTask, Promotion,
-        RequestedTask, TaskUsage, Usage,
-    },
+    command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, Promotion, RequestedTask},
     effect::{AgentOrder, Effect},
-    ids::{AgentId, OfferId, TaskHandle},
     machine::{Machine, Refusal, Reply, Settings},
+};
+use headroom_types::{
+    ids::{AgentId, OfferId, TaskHandle},
+    report::{AgentReport, TaskUsage, Usage},
     reservation::Parts,
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use proptest::prelude::*;

@@ -8,8 +8,8 @@ use headroom_allocator_core::{
     agent_status::{Drain, Standing},
     capability::Capabilities,
     command::{
-        AgentHello, AgentReport, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask,
-        Promotion, RequestedTask, TaskTerms, TaskUsage, Usage, Want,
+        AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, Promotion,
+        RequestedTask, TaskTerms, Want,
     },
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
@@ -17,20 +17,23 @@ use headroom_allocator_core::{
     executor::{Executor, Kind},
     feedback::{OperationId, OperationStatus},
     gang::Gang,
-    ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
     inverse::Answer,
     lending::{LendingMode, LendingScope},
     limits::{Limit, LimitScope},
     machine::{Machine, Settings},
     maintenance::{MachineId, Unavailability, Window},
     minimum::Minimum,
-    ports::Ports,
     quota::{Quota, UNLIMITED},
     record::Record,
     request::Request,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, InverseOfferId, OfferId, TaskHandle},
+    ports::Ports,
+    report::{AgentReport, TaskUsage, Usage},
     reservation::{Operation, Reservation, Tag, Volume},
     resources::{Amounts, Resources},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use proptest::prelude::*;

@@ -7,6 +7,8 @@ use headroom_allocator_core::{
     machine::{Machine, Refusal, Settings},
     maintenance::{MachineId, Unavailability, Window},
     record::{MAX_RECORD_BYTES, Record},
+};
+use headroom_types::{
     reservation::{Operation, Reservation, Tag},
     resources::Amounts,
     time::Time,

@@ -8,16 +8,18 @@ use headroom_allocator_core::{
     constraint::{Constraint, Constraints, Predicate, Selector},
     domain::Domain,
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
-    ids::AgentId,
     machine::{Machine, Refusal, Settings},
     minimum::Minimum,
     quota::Quota,
     record::Record,
+    volume::VolumeName,
+};
+use headroom_types::{
+    ids::AgentId,
     reservation::{Fault, Operation, Parts, Reservation, Tag, Volume},
     resources::{Amounts, Resources},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
-    volume::VolumeName,
 };
 use std::{sync::Arc, time::Duration};
 

@@ -3,12 +3,10 @@
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
     agent_status::Drain,
-    command::{AgentHello, Command, FrameworkInfo, RequestedTask, Usage},
+    command::{AgentHello, Command, FrameworkInfo, RequestedTask},
     effect::{AgentOrder, Effect},
-    ids::TaskHandle,
-    resources::Amounts,
-    tasks::TaskState,
 };
+use headroom_types::{ids::TaskHandle, report::Usage, resources::Amounts, task_status::TaskState};
 
 /// The task "t" of a job runs with one CPU. Nothing is offered.
 fn running() -> (Cluster, TaskHandle) {

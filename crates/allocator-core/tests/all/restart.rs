@@ -4,11 +4,13 @@ use crate::support::{Cluster, held, hello, info};
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
-    ids::{self, AgentId, FrameworkId, TaskHandle},
     limits::{Limit, LimitScope},
     machine::{Machine, Settings},
     quota::Quota,
     record::Record,
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId, TaskHandle},
     resources::Amounts,
     time::Time,
 };

@@ -2,14 +2,12 @@
 
 use crate::support::{Cluster, held, hello, info};
 use headroom_allocator_core::{
-    command::{AgentHello, AgentReport, Command, HeldTask, RequestedTask},
+    command::{AgentHello, Command, HeldTask, RequestedTask},
     effect::Effect,
-    ids::AgentId,
     machine::{Machine, Refusal, Reply, Settings},
     record::Record,
-    resources::Amounts,
-    time::Time,
 };
+use headroom_types::{ids::AgentId, report::AgentReport, resources::Amounts, time::Time};
 use std::time::Duration;
 
 /// A cluster with an agent that has told its start, and the hellos of others with its id.

@@ -6,16 +6,18 @@ use headroom_allocator_core::{
     constraint::{Constraint, Constraints, Predicate, Selector},
     effect::{AgentOrder, Effect, FrameworkEvent, OfferMade},
     frameworks::Framework,
-    ids::{AgentId, FrameworkId, OfferId, TaskHandle},
     machine::{Machine, Settings},
     minimum::Minimum,
     quota::{Quota, UNLIMITED},
     record::Record,
-    reservation::{Reservation, Tag},
-    resources::Amounts,
     roles::MAX_ROLES,
     seat::{MAX_ROLES_A_FRAMEWORK, MAX_SEATS},
-    tasks::{Reason, TaskState, TaskStatus},
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId, TaskHandle},
+    reservation::{Reservation, Tag},
+    resources::Amounts,
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -4,8 +4,8 @@ use crate::{cluster::Cluster, support::info};
 use headroom_allocator_core::{
     command::{AgentHello, Command, FrameworkInfo},
     machine::Settings,
-    resources::Amounts,
 };
+use headroom_types::resources::Amounts;
 
 #[test]
 fn frameworks_that_want_nothing_are_no_silent_crowd() {

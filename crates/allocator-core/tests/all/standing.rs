@@ -3,14 +3,17 @@
 use crate::support::{Cluster, hello, info};
 use headroom_allocator_core::{
     agent_status::{Drain, Standing},
-    command::{AgentHello, AgentReport, Command, FrameworkInfo, HeldTask, RequestedTask, Usage},
+    command::{AgentHello, Command, FrameworkInfo, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     executor::{Executor, Kind},
-    ids::{AgentId, TaskHandle},
     machine::{Machine, Refusal, Settings, draining::DRAIN_RETRY},
     record::Record,
+};
+use headroom_types::{
+    ids::{AgentId, TaskHandle},
+    report::{AgentReport, Usage},
     resources::Amounts,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
     time::Time,
 };
 use std::{sync::Arc, time::Duration};

@@ -3,10 +3,12 @@
 use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask, RequestedTask},
     effect::Effect,
-    ids::{self, AgentId, FrameworkId, OfferId, TaskHandle},
     machine::{Machine, Refusal, Reply, Settings},
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId, OfferId, TaskHandle},
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::time::Duration;

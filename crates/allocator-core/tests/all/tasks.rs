@@ -8,10 +8,12 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, ExpectedAgent, FrameworkInfo, HeldTask, RequestedTask},
     effect::{AgentOrder, Effect, Fact, FrameworkEvent},
     executor::{Executor, Kind},
-    ids::TaskHandle,
     machine::{entry::MAX_ORDER_BYTES, launch::MAX_REPEATS},
+};
+use headroom_types::{
+    ids::TaskHandle,
     resources::Amounts,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 use std::{sync::Arc, time::Duration};
 

@@ -7,10 +7,12 @@ use headroom_allocator_core::{
     command::{AgentHello, Caller, Command, FrameworkInfo, HeldTask},
     effect::{AgentOrder, Effect, FrameworkEvent},
     epoch::{Epoch, MAX_HEARD_EPOCH},
-    ids::{self, AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply, Settings},
     record::Record,
-    tasks::{Reason, TaskState, TaskStatus},
+};
+use headroom_types::{
+    ids::{self, AgentId, FrameworkId},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::{collections::BTreeMap, time::Duration};

@@ -1,7 +1,7 @@
 //! Bounds the starts of workers that fail before they take a call, for example because their node has no Python.
 
 use super::{Failure, interruptions::Interruptions};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Each start goes to another node, if there is one.

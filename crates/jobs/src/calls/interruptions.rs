@@ -1,6 +1,6 @@
 //! Bounds how often the cluster may interrupt a call, or the start of a pool's workers.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 pub(super) const MAX_INTERRUPTIONS: u32 = 50;

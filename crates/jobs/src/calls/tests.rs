@@ -3,7 +3,7 @@ use super::{
     *,
 };
 use crate::attempt::Attempt;
-use headroom_allocator_core::{ids::FrameworkId, tasks::TaskState};
+use headroom_types::{ids::FrameworkId, task_status::TaskState};
 use proptest::prelude::*;
 
 const ROOM: usize = usize::MAX;

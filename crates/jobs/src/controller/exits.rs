@@ -14,8 +14,8 @@ use crate::{
     task::{Failures, Outcome, Phase, Stop},
     verdict::{Failure, Interruption, Verdict},
 };
-use headroom_allocator_core::{
-    tasks::{Reason, TaskState},
+use headroom_types::{
+    task_status::{Reason, TaskState},
     time::{Time, millis},
 };
 use std::{sync::Arc, time::Duration};

@@ -14,7 +14,7 @@ use crate::{
     task::Outcome,
     verdict::{Failure, Interruption, Verdict},
 };
-use headroom_allocator_core::{tasks::Reason, time_use::TimeUse};
+use headroom_types::{task_status::Reason, time_use::TimeUse};
 
 /// A task that so many nodes cannot start is taken to be wrong itself.
 const MAX_UNSTARTABLE_ON: usize = 5;

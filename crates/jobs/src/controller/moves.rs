@@ -6,7 +6,8 @@ use crate::{
     job::{Job, Kill, Launch},
     starvation::{self, Progress},
 };
-use headroom_allocator_core::{command::Command, ids::TaskHandle, machine::State, tasks::Task};
+use headroom_allocator_core::{command::Command, machine::State, tasks::Task};
+use headroom_types::ids::TaskHandle;
 use std::time::Duration;
 
 /// How often a task that should move looks for a node.

@@ -11,8 +11,8 @@ use crate::{
 use headroom_allocator_core::{
     agent_status::Standing,
     request::{Nodes, Request},
-    time::millis,
 };
+use headroom_types::time::millis;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long a task waits for a node without another instance of its service.

@@ -12,9 +12,9 @@ use crate::{
     task::{Outcome, Phase, Task},
     verdict::Verdict,
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{FrameworkId, TaskHandle},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::{Time, millis},
 };
 use std::{sync::Arc, time::Duration};
@@ -196,10 +196,8 @@ pub(crate) fn running(
     launch.can_overlap = container.can_overlap;
     launch.endpoint = container.endpoint.clone().or(launch.endpoint);
     launch.check = check;
-    let has_failed = matches!(
-        status.check,
-        Some(headroom_allocator_core::tasks::CheckResult::Command(Some(1..)))
-    );
+    let has_failed =
+        matches!(status.check, Some(headroom_types::task_status::CheckResult::Command(Some(1..))));
     launch.is_unhealthy = container.reports_health.then_some(has_failed);
     job.controller.nodes.note_start(&launch.node.hostname);
     if let Some(last) = container.batch.last().filter(|_| launch.is_batch) {

@@ -11,10 +11,9 @@ use crate::{
     spec::{JobSpec, Kind, TaskSpec},
     task::{Outcome, Stop},
 };
-use headroom_allocator_core::{
-    command::Command,
+use headroom_allocator_core::{command::Command, machine::Refusal};
+use headroom_types::{
     ids::{FrameworkId, TaskHandle},
-    machine::Refusal,
     time::Time,
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

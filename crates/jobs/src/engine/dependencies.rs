@@ -8,7 +8,8 @@ use crate::{
     limits::POLL_INTERVAL,
     task::Outcome,
 };
-use headroom_allocator_core::{machine::State, tasks::TaskState, time::Time};
+use headroom_allocator_core::machine::State;
+use headroom_types::{task_status::TaskState, time::Time};
 use std::collections::BTreeSet;
 
 /// A wait for several is as far as the greatest.

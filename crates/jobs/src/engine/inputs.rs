@@ -13,7 +13,7 @@ use crate::{
     spec::Kind,
     task::Outcome,
 };
-use headroom_allocator_core::{ids::TaskHandle, time::Time};
+use headroom_types::{ids::TaskHandle, time::Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether a task has succeeded, runs or has a checkpoint, and so has read the job's present input.

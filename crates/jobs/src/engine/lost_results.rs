@@ -7,7 +7,8 @@ use crate::{
     results::{ResultState, TaskResult},
     task::Outcome,
 };
-use headroom_allocator_core::{agent_status::Standing, ids::AgentId, machine::State, time::Time};
+use headroom_allocator_core::{agent_status::Standing, machine::State};
+use headroom_types::{ids::AgentId, time::Time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A lost node has this long to return with its results, as after a reboot.

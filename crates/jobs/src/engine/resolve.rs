@@ -2,7 +2,7 @@
 
 use super::Engine;
 use crate::job::{Job, Summary};
-use headroom_allocator_core::authorize::{Action, Lineage, Principal};
+use headroom_authorization::{Action, Lineage, Principal};
 use thiserror::Error;
 
 /// Who asks.

@@ -13,7 +13,8 @@ use crate::{
     results::{ResultState, TaskResult},
     spec::JobSpec,
 };
-use headroom_allocator_core::{machine::State, time::Time};
+use headroom_allocator_core::machine::State;
+use headroom_types::time::Time;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,

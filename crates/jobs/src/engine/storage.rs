@@ -9,10 +9,10 @@ use crate::{
 };
 use headroom_allocator_core::{
     effect::{AgentOrder, Effect},
-    ids::TaskHandle,
     machine::State,
     record::{NotRestored, Record},
 };
+use headroom_types::ids::TaskHandle;
 use std::collections::{BTreeMap, BTreeSet};
 
 const CLOCK: &str = "job_counter/clock";

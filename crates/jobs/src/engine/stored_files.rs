@@ -10,7 +10,7 @@ use crate::{
     results::{OutputResult, ResultState, TaskResult},
     stored::{Archive, StoredOutput},
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, TaskHandle},
     time::Time,
 };

@@ -16,10 +16,10 @@ use crate::{
     job::Job,
     stored::{Archive, StoredOutput},
 };
-use headroom_allocator_core::{
-    command::Command,
+use headroom_allocator_core::command::Command;
+use headroom_types::{
     ids::{AgentId, FrameworkId, TaskHandle},
-    tasks::TaskState,
+    task_status::TaskState,
     time::Time,
 };
 use std::{

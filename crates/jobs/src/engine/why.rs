@@ -13,9 +13,8 @@ use crate::{
     spec::Milestone,
     task::{Outcome, Stage},
 };
-use headroom_allocator_core::{
-    command::ImageState, explain::Why, machine::State, request::Request, tasks::Reason,
-};
+use headroom_allocator_core::{explain::Why, machine::State, request::Request};
+use headroom_types::{report::ImageState, task_status::Reason};
 use std::time::Duration;
 
 /// How many of a job's waiting tasks are searched for a reason.

@@ -7,7 +7,7 @@ use crate::{
     task::{Outcome, Stop},
     verdict::Verdict,
 };
-use headroom_allocator_core::ids::TaskHandle;
+use headroom_types::ids::TaskHandle;
 use serde::{Deserialize, Serialize};
 
 /// A crash loop runs for most of its time, so a task counts as failing for this long after it has crashed.

@@ -2,7 +2,7 @@
 
 use super::Job;
 use crate::context::Now;
-use headroom_allocator_core::resources::Amounts;
+use headroom_types::resources::Amounts;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

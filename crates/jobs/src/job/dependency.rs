@@ -2,7 +2,7 @@
 
 use super::Job;
 use crate::sparse::is_default;
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use serde::{Deserialize, Serialize};
 
 /// Another job, or one of its tasks, that tasks wait for.

@@ -9,7 +9,7 @@ use crate::{
     spec::{JobSpec, Kind},
     task::Outcome,
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, FrameworkId, TaskHandle},
     time::Time,
 };

@@ -9,8 +9,10 @@ use crate::{
 };
 use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent, FrameworkInfo},
-    ids::{AgentId, FrameworkId, TaskHandle},
     node::Node,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
     time::Time,
 };
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{Dependency, JobResult};
 use crate::{sparse::is_default, spec::Kind};
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,8 @@
 
 use super::{Job, Launch};
 use crate::{attempt::Attempt, diagnosis::Times, spec::Kind};
-use headroom_allocator_core::{ids::TaskHandle, machine::State, tasks::Reason, time_use::TimeUse};
+use headroom_allocator_core::machine::State;
+use headroom_types::{ids::TaskHandle, task_status::Reason, time_use::TimeUse};
 use std::cmp::Reverse;
 
 const MAX_SLOWEST: usize = 3;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{attempt::Facts, spec::CheckpointSpec};
 use Verdict::{Cancelled, Failed, Interrupted, Succeeded};
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use {Failure as F, Interruption as I, Reason as R, TaskState as S};
 
 fn reported(state: TaskState, reason: Reason) -> Attempt {

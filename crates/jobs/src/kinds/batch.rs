@@ -7,10 +7,10 @@ use crate::{
     job::Job,
     lent_sizes,
 };
-use headroom_allocator_core::{
-    effect::OfferMade,
+use headroom_allocator_core::effect::OfferMade;
+use headroom_types::{
     resources::Resources,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
 };
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::{
     job::Job,
     schedule::Schedule,
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{sync::Arc, time::Duration};
 
 /// The system's clock may be set meanwhile.

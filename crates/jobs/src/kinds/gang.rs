@@ -13,7 +13,8 @@ use crate::{
     spec::GangSpec,
     task::{Outcome, Phase, Stage},
 };
-use headroom_allocator_core::{effect::OfferMade, gang::Gang, resources::Amounts, time::Time};
+use headroom_allocator_core::{effect::OfferMade, gang::Gang};
+use headroom_types::{resources::Amounts, time::Time};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

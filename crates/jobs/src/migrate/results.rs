@@ -9,11 +9,8 @@ use crate::{
     stored::Archive,
     task::Outcome,
 };
-use headroom_allocator_core::{
-    ids::TaskHandle,
-    record::{NotRestored, Record},
-    tasks::TaskState,
-};
+use headroom_allocator_core::record::{NotRestored, Record};
+use headroom_types::{ids::TaskHandle, task_status::TaskState};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

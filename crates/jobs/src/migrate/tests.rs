@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::{results::ResultState, verdict::Failure, verdict::Verdict};
-use headroom_allocator_core::{ids::AgentId, ids::FrameworkId, ids::TaskHandle, tasks::TaskState};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    task_status::TaskState,
+};
 use serde_json::{Value, json};
 
 fn attempt(task_id: &str, state: TaskState, results: &Value) -> Value {

@@ -1,7 +1,7 @@
 //! How the memory of a lent task has grown, and what it starts with after it had to leave its node.
 
 use super::{GROWTH, LEAST_MEMORY_MIB, for_peak};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// A task grows for so long after its peak has last risen by [`MIN_RISE`].

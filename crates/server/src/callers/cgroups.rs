@@ -10,7 +10,7 @@
 //! programs of their user.
 
 use super::container_id::framework_in;
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use std::{
     collections::BTreeMap,
     fs, io,

@@ -4,7 +4,7 @@
 //! task's first instruction on and also while its agent is not connected. The ID stays a UUID: version 8 is
 //! for custom contents (RFC 9562, section 5.8), and all other containers have version 4.
 
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 
 const DIGITS: usize = 32;
 /// Docker names its own cgroups by IDs of this length.

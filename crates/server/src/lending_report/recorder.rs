@@ -6,7 +6,7 @@ use super::{
     user_hours::Sample,
 };
 use crate::clock::since_1970;
-use headroom_allocator_core::time::millis;
+use headroom_types::time::millis;
 use std::{
     io,
     path::Path,

@@ -21,8 +21,8 @@ use crate::{
     },
 };
 use headroom_client::Client;
-use headroom_jobs::indices::MAX_TASKS;
 use headroom_proto::v1::{PauseJobRequest, RetryJobRequest};
+use headroom_types::indices::MAX_TASKS;
 use std::{env, ffi::OsString, fs, path::Path};
 use tonic::Code;
 

@@ -18,9 +18,9 @@ use crate::{
     syntax::time,
 };
 use headroom_client::exit_code;
-use headroom_jobs::attempt::{FENCE_VARIABLE, RESTART_REASON_VARIABLE};
 use headroom_proto::jobs::{INDEX_VARIABLE, JOB_VARIABLE, NODE_VARIABLE};
 use headroom_server::isolation_hint::{Visibility, follow_links};
+use headroom_types::task_variables::{FENCE_VARIABLE, RESTART_REASON_VARIABLE};
 use nix::{
     sys::{
         signal::Signal,

@@ -2,7 +2,7 @@
 
 use super::hostlist;
 use crate::error::Error;
-use headroom_jobs::indices::{Indices, MAX_TASKS};
+use headroom_types::indices::{Indices, MAX_TASKS};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

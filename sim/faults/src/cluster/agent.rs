@@ -21,7 +21,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::{End, Input, Now, Tasks},
 };
-use headroom_allocator_core::{ids::TaskHandle, resources::Resources, time::Time};
+use headroom_types::{ids::TaskHandle, resources::Resources, time::Time};
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,

@@ -22,9 +22,11 @@ use headroom_allocator_core::{
     command::{Caller, Command},
     effect::{AgentOrder, Effect, FrameworkEvent},
     gate::{Gate, Leaving, Ticket},
-    ids::{AgentId, FrameworkId},
     machine::{Machine, Refusal, Reply},
     record::Record,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
     time::Time,
 };
 use headroom_zookeeper::isolation::Isolation;
@@ -255,7 +257,7 @@ impl Allocator {
         if self.planted == Some(Planted::DyingTasksHidden) {
             hello
                 .tasks
-                .retain(|held| held.state != headroom_allocator_core::tasks::TaskState::Killing);
+                .retain(|held| held.state != headroom_types::task_status::TaskState::Killing);
         }
         let refused = |result: &Result<Reply, Refusal>| {
             result.is_err().then_some(Answer::Refuse(connection, None))

@@ -6,7 +6,8 @@ use super::{
     environment::Environment,
     message::{Call, Event, Message},
 };
-use headroom_allocator_core::{command::FrameworkInfo, resources::Resources};
+use headroom_allocator_core::command::FrameworkInfo;
+use headroom_types::resources::Resources;
 use std::collections::BTreeMap;
 
 /// Its number among the frameworks.

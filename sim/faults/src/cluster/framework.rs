@@ -14,14 +14,14 @@ use super::{
     message::{Call, Message, Task},
 };
 use headroom_allocator_core::{
-    capability::Capabilities,
-    command::FrameworkInfo,
-    effect::OfferMade,
-    ids::{AgentId, FrameworkId, OfferId},
-    resources::Resources,
-    tasks::TaskState,
+    capability::Capabilities, command::FrameworkInfo, effect::OfferMade,
 };
 use headroom_sim::seed::Seed;
+use headroom_types::{
+    ids::{AgentId, FrameworkId, OfferId},
+    resources::Resources,
+    task_status::TaskState,
+};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// It reconciles a task after this time without an update.
@@ -271,8 +271,7 @@ impl Framework {
     fn new_job(&mut self, env: &mut Environment) -> Job {
         let seed = &mut env.seed;
         let cpus = seed.between(1, 30) * 100;
-        let amounts =
-            headroom_allocator_core::resources::Amounts::of(cpus, seed.between(1, 20) * 100_000);
+        let amounts = headroom_types::resources::Amounts::of(cpus, seed.between(1, 20) * 100_000);
         let seconds = (seed.below(3) > 0).then(|| seed.between(0, 60));
         let flaps = seed.below(4) == 0;
         Job { number: self.next_number(), attempt: 1, request: amounts.into(), seconds, flaps }

@@ -6,7 +6,8 @@ use super::{
     journal::Entry,
     message::{Call, Event, Message},
 };
-use headroom_allocator_core::{command::FrameworkInfo, ids::OfferId, resources::Amounts};
+use headroom_allocator_core::command::FrameworkInfo;
+use headroom_types::{ids::OfferId, resources::Amounts};
 
 /// Its number among the frameworks.
 pub(crate) const INDEX: usize = 1_000;

@@ -9,10 +9,10 @@ use super::{
     connection::{Client, Side},
     probabilities::Who,
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::{AgentId, FrameworkId},
     kind::KINDS,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,13 +2,13 @@
 //! this and the core's commands and effects.
 
 use headroom_allocator_core::{
-    command::FrameworkInfo,
-    effect::OfferMade,
-    feedback::OperationStatus,
+    command::FrameworkInfo, effect::OfferMade, feedback::OperationStatus,
+};
+use headroom_types::{
     ids::{AgentId, FrameworkId, OfferId, TaskHandle},
     reservation::{Operation, Parts},
     resources::Resources,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 use std::sync::Arc;
 

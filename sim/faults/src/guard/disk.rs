@@ -6,8 +6,8 @@ use headroom_agent_core::guard::{
     disk::{Decision, DiskGuard, Rate, SavedDisk, THROTTLE_FACTOR, WaitKind, Waits, Window},
     latency::Bucket,
 };
-use headroom_allocator_core::time::Time;
 use headroom_sim::seed::Seed;
+use headroom_types::time::Time;
 use std::collections::BTreeMap;
 
 pub(super) const TICKS_PER_S: u64 = 4;

@@ -5,14 +5,13 @@ use crate::{
     agent::{Defect, Task},
     leader::AGENT_TIMEOUT,
 };
-use headroom_allocator_core::{
-    agent_status::Drain,
-    command::Command,
-    ids::TaskHandle,
-    tasks::{Reason, TaskState},
-};
+use headroom_allocator_core::{agent_status::Drain, command::Command};
 use headroom_jobs::checkpoint::EXIT_CODE;
 use headroom_proto::v1::{ContainerStatus, FailureCause, TimeUse};
+use headroom_types::{
+    ids::TaskHandle,
+    task_status::{Reason, TaskState},
+};
 use std::time::Duration;
 
 const FULL_FOR: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 
 use super::Run;
 use crate::{Violation, agent::BRIEF, descriptions};
-use headroom_allocator_core::command::{AgentReport, Usage};
 use headroom_proto::v1::{Checkpointing, Gang, JobGang, JobTask};
+use headroom_types::report::{AgentReport, Usage};
 
 pub(super) const OUTPUT: &str = "out";
 const USERS: [&str; 3] = ["ann", "bob", "cat"];

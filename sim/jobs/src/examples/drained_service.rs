@@ -2,8 +2,8 @@
 
 use super::{job, pass, submit, world};
 use crate::descriptions;
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_proto::v1::ContainerStatus;
+use headroom_types::task_status::{Reason, TaskState};
 
 /// The node reports the reason of the last kill that it has got, and a new leader knows nothing of an earlier one.
 #[test]

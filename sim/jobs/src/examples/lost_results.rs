@@ -2,7 +2,7 @@
 
 use super::{job, pass, world};
 use crate::{agent::STEADY, descriptions, world::World};
-use headroom_allocator_core::{command::Command, ids::AgentId};
+use headroom_allocator_core::command::Command;
 use headroom_jobs::{
     engine::{Packed, RESULT_RETURN_TIME, Retry, Upload, UploadKind, Uploaded},
     job::JobState,
@@ -10,6 +10,7 @@ use headroom_jobs::{
     task::Outcome,
 };
 use headroom_proto::v1::JobTask;
+use headroom_types::ids::AgentId;
 use std::time::Duration;
 
 const TASKS: u32 = 6;

@@ -2,7 +2,7 @@
 
 use super::{submit, world};
 use crate::descriptions;
-use headroom_allocator_core::authorize::Principal;
+use headroom_authorization::Principal;
 use headroom_jobs::engine::{Selected, Viewer};
 
 #[test]

@@ -2,9 +2,9 @@
 
 use super::{job, pass, submit, world};
 use crate::{descriptions, world::World};
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::engine::Selected;
 use headroom_proto::v1::ContainerStatus;
+use headroom_types::task_status::{Reason, TaskState};
 
 fn node_of_task(world: &World) -> Option<usize> {
     world.agents.iter().position(|agent| agent.tasks.values().any(|task| task.serves()))

@@ -4,10 +4,8 @@ use crate::{BAD, NOTICED, Planted};
 use headroom_allocator_core::{
     command::Command,
     effect::{Effect, Fact},
-    ids::AgentId,
     machine::Machine,
     record::Record,
-    tasks::{Reason, TaskState, TaskStatus},
 };
 use headroom_jobs::{
     checkpoint::EXIT_CODE,
@@ -16,6 +14,10 @@ use headroom_jobs::{
     task::Phase,
 };
 use headroom_proto::v1::ContainerStatus;
+use headroom_types::{
+    ids::AgentId,
+    task_status::{Reason, TaskState, TaskStatus},
+};
 use prost::Message as _;
 use std::{sync::Arc, time::Duration};
 

@@ -3,8 +3,8 @@
 use super::{TRUE_OFFSET_MS, store::Store};
 use crate::{Violation, world::World};
 use headroom_allocator::jobs::records;
-use headroom_allocator_core::ids::{AgentId, TaskHandle};
 use headroom_jobs::{job::JobState, task::Outcome};
+use headroom_types::ids::{AgentId, TaskHandle};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -2,12 +2,12 @@
 
 use super::{Run, TRUE_OFFSET_MS};
 use crate::Planted;
-use headroom_allocator_core::ids::TaskHandle;
 use headroom_jobs::{
     engine::{MissingFiles, Packed, Upload, UploadKind, UploadOrder, Uploaded},
     stored::Archive,
 };
 use headroom_sim::seed::Seed;
+use headroom_types::ids::TaskHandle;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]

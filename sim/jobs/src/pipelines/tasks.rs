@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{Planted, Violation, agent::Task};
 use headroom_allocator::jobs::{records, results_of};
-use headroom_allocator_core::tasks::{Reason, TaskState};
 use headroom_jobs::checkpoint::EXIT_CODE;
+use headroom_types::task_status::{Reason, TaskState};
 use std::collections::BTreeSet;
 
 impl Run<'_> {

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{leader::Leader, world::World};
 use headroom_allocator::jobs::records;
-use headroom_allocator_core::ids::TaskHandle;
 use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest, TaskAttempt};
+use headroom_types::ids::TaskHandle;
 use std::{collections::BTreeMap, fmt::Debug};
 
 fn same<T: PartialEq + Debug>(

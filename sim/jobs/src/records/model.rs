@@ -1,7 +1,7 @@
 //! What users may expect of jobs, without nodes, time or faults.
 
-use headroom_allocator_core::ids::TaskHandle;
 use headroom_proto::v1::JobState;
+use headroom_types::ids::TaskHandle;
 
 #[derive(Clone, Debug)]
 pub(super) struct Specification {

@@ -3,7 +3,7 @@
 //! Kubernetes' vertical pod autoscaler (pkg/recommender/util) and Koordinator's predictor use the
 //! same kind.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 const GROWTH: f64 = 1.05;

@@ -12,7 +12,7 @@
 
 use super::{decayed_histogram::DecayedHistogram, tasks::Tasks};
 use headroom_agent_core::forecast::{Predictor, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 const MARGIN: f64 = 1.10;

@@ -7,7 +7,7 @@
 
 use super::{rc_like::WARM_UP, tasks::Tasks, window::Window};
 use headroom_agent_core::forecast::{Predictor, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// The mean relative usage plus n standard deviations.

@@ -7,7 +7,7 @@
 
 use super::{tasks::Tasks, window::SortedWindow};
 use headroom_agent_core::forecast::{Predictor, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// How long a task counts with its limit (2 h in the paper).

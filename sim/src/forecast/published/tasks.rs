@@ -1,7 +1,7 @@
 //! State that a predictor keeps for each task while the task is present.
 
 use headroom_agent_core::forecast::TaskSample;
-use headroom_allocator_core::ids::TaskHandle;
+use headroom_types::ids::TaskHandle;
 
 /// One state for each task, in the order of [`headroom_agent_core::forecast::Step::present`].
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@
 
 use super::{decayed_histogram::DecayedHistogram, rc_like::WARM_UP, tasks::Tasks};
 use headroom_agent_core::forecast::{Predictor, Step};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 const PERCENT: f64 = 90.0;

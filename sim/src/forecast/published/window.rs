@@ -1,6 +1,6 @@
 //! Samples of a recent period, with their percentiles or their maximum.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{collections::VecDeque, time::Duration};
 
 /// The samples of the steps that ended less than `length` before the newest.

@@ -10,17 +10,17 @@ use super::{
 };
 use crate::control_plane::{ControlPlane, NewJob};
 use headroom_allocator_core::{
-    command::{AgentReport, Command, Usage},
+    command::Command,
     effect::AgentOrder,
-    ids::{AgentId, FrameworkId, TaskHandle},
     machine::{Refusal, Settings},
-    resources::Amounts,
-    tasks::{Reason, TaskState},
 };
-use headroom_jobs::{
+use headroom_jobs::{limits::Limits, spec::TaskSpec};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
     indices::{Indices, Range},
-    limits::Limits,
-    spec::TaskSpec,
+    report::{AgentReport, Usage},
+    resources::Amounts,
+    task_status::{Reason, TaskState},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

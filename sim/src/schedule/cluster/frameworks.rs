@@ -8,9 +8,11 @@ use crate::schedule::{
 use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent, Promotion, RequestedTask},
     effect::OfferMade,
+};
+use headroom_types::{
     ids::{FrameworkId, OfferId},
     resources::Amounts,
-    tasks::{TaskState, TaskStatus},
+    task_status::{TaskState, TaskStatus},
 };
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 

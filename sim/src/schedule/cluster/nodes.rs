@@ -2,10 +2,10 @@
 
 use super::{Cluster, ClusterError, Event};
 use crate::schedule::node::{CHECK_MS, ReclaimAction, Running};
-use headroom_allocator_core::{
-    command::Command,
+use headroom_allocator_core::command::Command;
+use headroom_types::{
     ids::{AgentId, TaskHandle},
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
     time::Time,
 };
 use std::cmp::Reverse;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bollard::models::ExecConfig;
 use headroom_agent_core::termination::EndCause;
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 use nix::sched::{CloneFlags, setns};
 use tokio::sync::oneshot;
 use tokio::time::sleep;

@@ -9,10 +9,7 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use headroom_allocator_core::{
-    acls::Act,
-    authorize::{Action, Object},
-};
+use headroom_authorization::{Action, Object, acls::Act};
 use headroom_proto::mesos::v1::master::call::Type;
 use std::{convert::Infallible, sync::Arc};
 
@@ -124,7 +121,7 @@ pub(super) async fn check(request: Request, next: Next) -> Response {
 mod tests {
     use super::*;
     use crate::convert::mesos::operator_table::CALLS;
-    use headroom_allocator_core::authorize::{Principal, User};
+    use headroom_authorization::{Principal, User};
 
     #[test]
     fn what_changes_something_is_for_operators() {

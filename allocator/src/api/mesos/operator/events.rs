@@ -21,10 +21,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use headroom_allocator_core::{
-    ids::{AgentId, FrameworkId, TaskHandle},
-    machine::State,
-};
+use headroom_allocator_core::machine::State;
 use headroom_proto::mesos::{
     recordio,
     v1::{
@@ -32,6 +29,7 @@ use headroom_proto::mesos::{
         master::{Event, event, event::Type},
     },
 };
+use headroom_types::ids::{AgentId, FrameworkId, TaskHandle};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,

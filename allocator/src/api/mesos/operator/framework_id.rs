@@ -1,7 +1,8 @@
 //! The ids by which operators know frameworks: their own, if they chose one.
 
 use crate::state::history::History;
-use headroom_allocator_core::{command::FrameworkInfo, ids::FrameworkId};
+use headroom_allocator_core::command::FrameworkInfo;
+use headroom_types::ids::FrameworkId;
 use std::sync::Arc;
 
 /// The id of a framework that described itself so.

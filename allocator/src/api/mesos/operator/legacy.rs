@@ -175,9 +175,7 @@ async fn summary(reading: ReadRequest) -> Response {
 async fn slaves(reading: ReadRequest) -> Response {
     let last = reading.uri.path().trim_end_matches('/').rsplit('/').next();
     let selected = match reading.parameters.slave_id.as_deref().filter(|id| !id.is_empty()) {
-        Some(id) => {
-            Some(id.parse().unwrap_or(headroom_allocator_core::ids::AgentId::from_number(0)))
-        }
+        Some(id) => Some(id.parse().unwrap_or(headroom_types::ids::AgentId::from_number(0))),
         None => last.and_then(|last| last.parse().ok()),
     };
     reading

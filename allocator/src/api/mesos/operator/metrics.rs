@@ -2,8 +2,8 @@
 
 use super::snapshot::{AgentView, FrameworkView, Snapshot};
 use form_urlencoded::byte_serialize;
-use headroom_allocator_core::{kind::ResourceKind, resources::Amounts};
 use headroom_proto::mesos::v1::TaskState;
+use headroom_types::{kind::ResourceKind, resources::Amounts};
 use std::collections::BTreeMap;
 
 /// Metrics from outside of a snapshot.

@@ -18,11 +18,7 @@ use crate::{
 use headroom_allocator_core::{
     executor::Kind,
     feedback::Told,
-    ids::{AgentId, FrameworkId, TaskHandle},
-    kind::ResourceKind,
     quota::{Quota, limit_units},
-    reservation::Parts,
-    resources::{Amounts, Resources},
     roles::WEIGHT_ONE,
 };
 use headroom_proto::mesos::v1::{
@@ -35,6 +31,12 @@ use headroom_proto::mesos::v1::{
     quota::{QuotaConfig, QuotaInfo, QuotaStatus},
     resource::AllocationInfo,
     value,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    kind::ResourceKind,
+    reservation::Parts,
+    resources::{Amounts, Resources},
 };
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};

@@ -14,16 +14,19 @@ use headroom_allocator_core::{
     command::FrameworkInfo,
     effect::OfferMade,
     feedback::Told,
-    ids::{AgentId, FrameworkId, TaskHandle},
     inverse::Answer,
     machine::State,
     maintenance::{MachineId, Maintenance},
     quota::Quota,
-    resources::{Amounts, Resources},
-    tasks::{Task, TaskStatus},
-    time::Time,
+    tasks::Task,
 };
 use headroom_proto::mesos::v1::{DrainConfig, DrainInfo, DrainState, DurationInfo};
+use headroom_types::{
+    ids::{AgentId, FrameworkId, TaskHandle},
+    resources::{Amounts, Resources},
+    task_status::TaskStatus,
+    time::Time,
+};
 use std::{
     collections::{BTreeSet, HashMap},
     ops::Deref,

@@ -5,12 +5,12 @@ use crate::{
     api::mesos::scheduler::status::status_out,
     convert::mesos::traits::{Traits, state_out},
 };
-use headroom_allocator_core::{
-    executor::Kind,
-    ids::TaskHandle,
-    tasks::{Reason, TaskState, TaskStatus},
-};
+use headroom_allocator_core::executor::Kind;
 use headroom_proto::mesos::v1;
+use headroom_types::{
+    ids::TaskHandle,
+    task_status::{Reason, TaskState, TaskStatus},
+};
 use std::collections::HashMap;
 
 /// Operators see the states of all capabilities.

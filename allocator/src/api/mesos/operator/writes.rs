@@ -12,20 +12,22 @@ use crate::{
 use axum::{http::StatusCode, response::Response};
 use headroom_allocator_core::{
     agent_status::Drain,
-    authorize::{Denied, Thing},
     command::Command,
-    ids::{AgentId, FrameworkId},
-    kind::ResourceKind,
     machine::Refusal,
     quota::{Quota, UNLIMITED},
-    reservation::{Operation, Parts},
-    resources::Amounts,
-    roles::is_role_name,
 };
+use headroom_authorization::{Denied, Thing};
 use headroom_proto::mesos::v1::{
     self, Resource, WeightInfo, master::Call, master::call::Type, quota::QuotaConfig, value::Scalar,
 };
 use headroom_server::log::AUDIT;
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    kind::ResourceKind,
+    reservation::{Operation, Parts},
+    resources::Amounts,
+    role_names::is_role_name,
+};
 use std::{collections::BTreeMap, time::Duration};
 use tracing::info;
 

@@ -13,15 +13,17 @@ use headroom_allocator_core::{
     command::{Caller, Command, ExpectedAgent},
     feedback::OperationId,
     frameworks::MAX_TASKS,
-    ids::{AgentId, InverseOfferId, OfferId},
     inverse::Answer,
     machine::DEFAULT_REFUSAL,
-    reservation::{Operation, Parts},
 };
 use headroom_proto::mesos::v1::{
     self, Filters, Resource,
     offer::{self, operation::Type as OperationType},
     scheduler::{Call, call::Type},
+};
+use headroom_types::{
+    ids::{AgentId, InverseOfferId, OfferId},
+    reservation::{Operation, Parts},
 };
 use prost::Message as _;
 use std::time::Duration;

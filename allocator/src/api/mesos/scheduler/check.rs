@@ -1,7 +1,6 @@
 //! Converts the checks of tasks, and their results, between Mesos' API and Headroom's.
 
 use super::command::command_in;
-use headroom_allocator_core::tasks::CheckResult;
 use headroom_proto::{
     mesos::v1::{
         CheckInfo, CheckStatusInfo, HealthCheck, check_info, check_status_info, health_check,
@@ -9,6 +8,7 @@ use headroom_proto::{
     },
     v1::{self, check::Kind},
 };
+use headroom_types::task_status::CheckResult;
 
 /// The type of a health check. As in Mesos, one without a type has that of its only description.
 fn health_type(given: &HealthCheck) -> health_check::Type {

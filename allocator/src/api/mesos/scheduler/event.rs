@@ -12,9 +12,7 @@ use crate::convert::event::{HEARTBEAT, MAX_OFFERS_AN_EVENT};
 use crate::convert::mesos::traits::Traits;
 use headroom_allocator_core::{
     effect::{FrameworkEvent, OfferMade, StreamEnd},
-    ids::AgentId,
     inverse::InverseOffer,
-    tasks::{Reason, TaskState, TaskStatus},
 };
 use headroom_proto::mesos::v1::{
     self as mesos, ExecutorId, Offer, OfferId,
@@ -23,6 +21,10 @@ use headroom_proto::mesos::v1::{
         Event,
         event::{self, Type},
     },
+};
+use headroom_types::{
+    ids::AgentId,
+    task_status::{Reason, TaskState, TaskStatus},
 };
 use std::sync::Arc;
 use tokio::sync::watch;

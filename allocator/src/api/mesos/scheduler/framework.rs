@@ -6,12 +6,8 @@ use headroom_allocator_core::{
     capability::Capabilities,
     command::FrameworkInfo,
     constraint::{Constraint, Constraints, Predicate, Selector},
-    ids::FrameworkId,
-    kind::{KINDS, ResourceKind},
     minimum::Minimum,
     pattern::Pattern,
-    resources::Amounts,
-    roles::is_role_name,
 };
 use headroom_proto::mesos::v1::{
     self, OfferFilters,
@@ -24,6 +20,12 @@ use headroom_proto::mesos::v1::{
         },
         offer_constraints::RoleConstraints,
     },
+};
+use headroom_types::{
+    ids::FrameworkId,
+    kind::{KINDS, ResourceKind},
+    resources::Amounts,
+    role_names::is_role_name,
 };
 use prost::Message as _;
 use std::time::Duration;

@@ -232,12 +232,12 @@ fn plain_container(container: &ContainerInfo) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::ids::FrameworkId;
     use headroom_proto::mesos::v1::{
         CommandInfo, ContainerInfo, ExecutorId, FrameworkId as Id, LinuxInfo, NetworkInfo,
         Resource, TaskGroupInfo, TaskId, Volume, value::Scalar, volume::Source,
         volume::source::SandboxPath,
     };
+    use headroom_types::ids::FrameworkId;
 
     fn scalar(name: &str, value: f64) -> Resource {
         Resource { name: name.into(), scalar: Some(Scalar { value }), ..Resource::default() }

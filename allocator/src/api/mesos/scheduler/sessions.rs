@@ -6,7 +6,8 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::Response,
 };
-use headroom_allocator_core::{command::Caller, ids::FrameworkId};
+use headroom_allocator_core::command::Caller;
+use headroom_types::ids::FrameworkId;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},

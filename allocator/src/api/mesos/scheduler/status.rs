@@ -3,13 +3,13 @@
 use super::check;
 use crate::convert::mesos::traits::{Traits, state_out};
 use crate::convert::task::container_status;
-use headroom_allocator_core::tasks::{Reason, TaskState, TaskStatus};
 use headroom_proto::mesos::v1::{
     self, AgentId, ExecutorId, NetworkInfo, TaskId,
     network_info::{IpAddress, Protocol},
     task_status::{Reason as WireReason, Source},
 };
 use headroom_server::clock::since_1970;
+use headroom_types::task_status::{Reason, TaskState, TaskStatus};
 use prost::Message as _;
 
 /// Converts a status for a framework with these traits.

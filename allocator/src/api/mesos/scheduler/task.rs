@@ -8,19 +8,17 @@ use super::{
 use crate::api::mesos::resources::{Asked, resources_in};
 use crate::convert::task_metadata;
 use crate::convert::{spec, task::task_name};
-use headroom_allocator_core::{
-    accept::Placed,
-    command::RequestedTask,
-    executor::Executor,
-    ids::AgentId,
-    resources::{MAX_AMOUNT, Resources},
-};
+use headroom_allocator_core::{accept::Placed, command::RequestedTask, executor::Executor};
 use headroom_proto::{
     mesos::v1::{
         CommandInfo, ContainerInfo, DurationInfo, ExecutorInfo, FrameworkId, TaskInfo,
         container_info, executor_info,
     },
     v1,
+};
+use headroom_types::{
+    ids::AgentId,
+    resources::{MAX_AMOUNT, Resources},
 };
 use prost::Message;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::reclaim::{Action, LentTask, Policy, Reclaimer, Signals};
-use headroom_allocator_core::ids::TaskHandle;
+use headroom_types::ids::TaskHandle;
 use proptest::prelude::*;
 
 const TOTAL: u64 = 16_384;

@@ -3,7 +3,7 @@
 //! An owner's slowdown is its CPU time and its waits together, divided by its CPU time.
 
 use crate::guard::{HARM_SHOWN, Harm, Resource};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Further busy owners are not watched.

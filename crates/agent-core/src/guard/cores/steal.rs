@@ -5,7 +5,7 @@
 //! the same share with and without lent work, and a cap does not.
 
 use crate::guard::Protection;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Stands for the owner in a limit that steal time has caused.

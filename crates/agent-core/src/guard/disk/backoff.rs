@@ -3,7 +3,7 @@
 //! All clients of a database wait behind such a burst, but the database counts one slow commit, which breaks no
 //! rule of its budget. So lent tasks back off after it, until the delay is a small share of the time.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// A backoff is so many times as long as the delay. One burst delays several commits in a row, and only the longest

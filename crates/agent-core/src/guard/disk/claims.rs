@@ -3,7 +3,7 @@
 //! A database must be protected from its first request after a quiet night. A package upgrade must not slow
 //! lent work for hours. So a claim lasts the longer, the longer its owner was busy.
 
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},

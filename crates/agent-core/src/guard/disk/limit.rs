@@ -1,7 +1,7 @@
 //! The rate that lent tasks may use on a disk: how it falls and grows.
 
 use crate::guard::Protection;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

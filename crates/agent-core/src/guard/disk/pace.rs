@@ -8,7 +8,7 @@
 //! was too long, tasks get only a slice of time, in which few of their threads run.
 
 use super::{MAX_FREEZE, Rate};
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// A burst has the I/O of this time at the limit's rate.

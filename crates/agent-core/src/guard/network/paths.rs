@@ -6,7 +6,7 @@
 
 use super::{Direction, Pacer, Sample};
 use crate::guard::Protection;
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 
 /// Capacities within this factor are taken for those of one link.
 const SAME_LINK: f64 = 1.5;

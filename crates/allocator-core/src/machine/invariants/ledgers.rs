@@ -2,25 +2,19 @@
 
 use super::Violation;
 use crate::{
-    amounts::{
-        ids::AgentId,
-        resources::{Amounts, Resources},
-        time::Time,
-    },
     machine::Machine,
     model::{
-        agents::Agent,
-        lending::LendingMode,
-        offer::Offer,
-        peaks::Peaks,
-        reservation::Parts,
-        roles::RoleSlot,
-        seat::SeatSlot,
-        shared_gpus::SharedGpus,
-        slot::AccountSlot,
-        tasks::{Task, TaskState},
+        agents::Agent, lending::LendingMode, offer::Offer, peaks::Peaks, roles::RoleSlot,
+        seat::SeatSlot, shared_gpus::SharedGpus, slot::AccountSlot, tasks::Task,
     },
     policy::overcommit::rescind_threshold,
+};
+use headroom_types::{
+    ids::AgentId,
+    reservation::Parts,
+    resources::{Amounts, Resources},
+    task_status::TaskState,
+    time::Time,
 };
 use std::collections::BTreeMap;
 

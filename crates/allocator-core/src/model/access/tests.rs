@@ -3,17 +3,6 @@
 use super::*;
 
 #[test]
-fn a_grant_covers_roles_below_and_users_by_name() {
-    let list = |names: &[&str]| names.iter().map(ToString::to_string).collect();
-    let grant = Grant { roles: list(&["eng"]), users: list(&["alice"]), ..Grant::default() };
-    assert!(grant.covers_role("eng") && grant.covers_role("eng/web"));
-    assert!(!grant.covers_role("engine") && !grant.covers_role("ops") && !grant.covers_role(""));
-    assert!(grant.covers_user("alice") && !grant.covers_user("root") && !grant.covers_user(""));
-    let all = Grant { roles: list(&[ALL]), users: list(&[ALL]), ..Grant::default() };
-    assert!(all.covers_role("ops") && all.covers_user("root"));
-}
-
-#[test]
 fn an_invitation_ends_and_a_key_does_not() {
     let credential = |until_s| Credential {
         holder: Holder::Guest { guest: Guest::Node, terms: Terms::default() },

@@ -1,25 +1,23 @@
 //! One agent: what it has, and what of it can be promised or lent.
 
-use crate::{
-    amounts::{
-        ids::{AgentId, OfferId, TaskHandle},
-        ports::Ports,
-        resources::{Amounts, Resources},
-        time::Time,
-    },
-    model::{
-        agent_status::Standing,
-        allocations::Kept,
-        filter::{Filters, Hides},
-        node::Node,
-        peaks::Peaks,
-        recent_maximum::RecentMaximum,
-        record::KnownAgent,
-        report::{AgentReport, UNKNOWN_RISK_MILLI, Usage},
-        request::Request,
-        reservation::Parts,
-        shared_gpus::{GpuNumber, SharedGpus},
-    },
+use crate::model::{
+    agent_status::Standing,
+    allocations::Kept,
+    filter::{Filters, Hides},
+    node::Node,
+    peaks::Peaks,
+    recent_maximum::RecentMaximum,
+    record::KnownAgent,
+    request::Request,
+    shared_gpus::{GpuNumber, SharedGpus},
+};
+use headroom_types::{
+    ids::{AgentId, OfferId, TaskHandle},
+    ports::Ports,
+    report::{AgentReport, UNKNOWN_RISK_MILLI, Usage},
+    reservation::Parts,
+    resources::{Amounts, Resources},
+    time::Time,
 };
 use smallvec::SmallVec;
 use std::{collections::BTreeSet, sync::Arc};

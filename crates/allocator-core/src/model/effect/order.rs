@@ -1,11 +1,11 @@
 //! Orders to agents.
 
-use crate::{
-    amounts::{
-        ids::{FrameworkId, TaskHandle},
-        resources::Resources,
-    },
-    model::{executor::Kind, reservation::Parts, shared_gpus::GpuNumber, tasks::status::Reason},
+use crate::model::{executor::Kind, shared_gpus::GpuNumber};
+use headroom_types::{
+    ids::{FrameworkId, TaskHandle},
+    reservation::Parts,
+    resources::Resources,
+    task_status::Reason,
 };
 use std::{sync::Arc, time::Duration};
 use thiserror::Error;

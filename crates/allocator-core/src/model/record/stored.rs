@@ -1,20 +1,21 @@
 //! How records look in a registry: JSON that a person can read, amounts by the name of their kind.
 
 use super::Record;
-use crate::amounts::time::millis;
-use crate::model::{access::Revoked, secrets::SecretId};
-use crate::{
-    amounts::resources::{Amounts, named::Units},
-    model::{
-        access::Closing,
-        agent_status::{Drain, Standing},
-        capability::Capabilities,
-        framework_info::FrameworkInfo,
-        lending::{LendingMode, LendingScope},
-        limits::{Limit, LimitScope},
-        maintenance::{MachineId, Maintenance, Unavailability, Window},
-        quota::{Quota, limit, limit_units},
-    },
+use crate::model::access::Revoked;
+use crate::model::{
+    access::Closing,
+    agent_status::{Drain, Standing},
+    capability::Capabilities,
+    framework_info::FrameworkInfo,
+    lending::{LendingMode, LendingScope},
+    limits::{Limit, LimitScope},
+    maintenance::{MachineId, Maintenance, Unavailability, Window},
+    quota::{Quota, limit, limit_units},
+};
+use headroom_types::{
+    resources::{Amounts, named::Units},
+    secrets::SecretId,
+    time::millis,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{str::FromStr, time::Duration};
@@ -410,10 +411,9 @@ fn of<T: DeserializeOwned>(value: &[u8]) -> Result<T, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        amounts::ids::AgentId,
-        model::access::{Credential, Grant, Guest, Holder, Terms},
-    };
+    use crate::model::access::{Credential, Guest, Holder, Terms};
+    use headroom_authorization::grant::Grant;
+    use headroom_types::ids::AgentId;
 
     fn comes_back(record: Record) {
         let value = record.value().expect("it has a value");
@@ -475,7 +475,7 @@ mod tests {
         comes_back(Record::Revocation(Revoked::Credential("print".to_owned()), Some(9)));
         comes_back(Record::Revocation(Revoked::Rights("a/b".to_owned()), Some(9)));
         let id = SecretId { owner: "a/b".to_owned(), name: "KEY".to_owned() };
-        let secret = crate::model::secrets::SealedSecret { sealed: "text".into(), since_s: 9 };
+        let secret = headroom_types::secrets::SealedSecret { sealed: "text".into(), since_s: 9 };
         comes_back(Record::Secret(id, Some(secret)));
     }
 

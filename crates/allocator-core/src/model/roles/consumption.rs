@@ -1,13 +1,13 @@
 //! What counts for a role's quota, and what its quota leaves.
 
 use super::{Role, RoleSlot, Roles};
-use crate::{
-    amounts::resources::{Amounts, Resources},
-    model::{
-        minimum::SMALLEST,
-        quota::{Quota, UNLIMITED},
-        reservation::{Parts, Tag},
-    },
+use crate::model::{
+    minimum::SMALLEST,
+    quota::{Quota, UNLIMITED},
+};
+use headroom_types::{
+    reservation::{Parts, Tag},
+    resources::{Amounts, Resources},
 };
 
 /// Why released resources of a role may lead to more offers.

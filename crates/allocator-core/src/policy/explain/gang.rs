@@ -1,15 +1,13 @@
 //! Why a gang waits: which of its tasks has no place.
 
 use super::{BEING_OFFERED, Why};
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::state::State,
-    model::{
-        frameworks::Framework,
-        seat::SeatSlot,
-        wants::{Wanted, Wants},
-    },
+use crate::model::{
+    frameworks::Framework,
+    seat::SeatSlot,
+    state::State,
+    wants::{Wanted, Wants},
 };
+use headroom_types::{resources::Amounts, time::Time};
 
 impl State {
     /// Explains a task that waits with its gang; `None`: it waits for itself alone.

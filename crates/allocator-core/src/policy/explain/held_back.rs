@@ -1,14 +1,13 @@
 //! What keeps a node from lending more of one resource. It explains [`crate::policy::overcommit`].
 
 use crate::{
-    amounts::resources::Amounts,
-    model::{
-        agents::Agent,
-        forecast::{Resource, Warmup},
-        report::Usage,
-        settings::Settings,
-    },
+    model::{agents::Agent, settings::Settings},
     policy::overcommit::{ceiling, forecast},
+};
+use headroom_types::{
+    forecast::{Resource, Warmup},
+    report::Usage,
+    resources::Amounts,
 };
 use std::time::Duration;
 

@@ -1,18 +1,17 @@
 //! Why a task gets no lent resources, and when that changes.
 
 use super::{
-    MAX_AGENTS_NAMED, NO_CGROUPS, Why,
+    MAX_AGENTS_NAMED, Why,
     held_back::{Cause, Lender, span},
     lack, sought,
 };
 use crate::{
-    amounts::{resources::Amounts, time::Time},
     model::{
-        agents::Agent, forecast::Resource, frameworks::Framework, record::KnownAgent,
-        request::Request, state::State,
+        agents::Agent, frameworks::Framework, record::KnownAgent, request::Request, state::State,
     },
     policy::overcommit::is_fresh,
 };
+use headroom_types::{forecast::Resource, report::NO_CGROUPS, resources::Amounts, time::Time};
 use std::time::Duration;
 
 /// What keeps a node from ever lending to a request. Of several nodes, the greatest is the nearest miss.

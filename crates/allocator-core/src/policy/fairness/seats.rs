@@ -1,10 +1,11 @@
 //! The order of one account's seats. Each framework or service has a share of the account, and all batch jobs have one
 //! together. These are a queue: they are served by priority, then the oldest first.
 
-use crate::{
-    amounts::{ids::FrameworkId, kind::KINDS, resources::Amounts, scale::Share},
-    model::seat::{MAX_SEATS, SeatSlot},
+use crate::model::{
+    scale::Share,
+    seat::{MAX_SEATS, SeatSlot},
 };
+use headroom_types::{ids::FrameworkId, kind::KINDS, resources::Amounts};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -2,12 +2,12 @@
 
 use super::nodes::Node;
 use crate::{
-    amounts::{resources::Amounts, time::Time},
     model::{
         gang::Gang, quota::UNLIMITED, request::Request, seat::Seat, slot::SeatSlot, state::State,
     },
     policy::eligibility::Candidate,
 };
+use headroom_types::{resources::Amounts, time::Time};
 
 /// One task, or the smallest form of a gang.
 #[derive(Clone, Copy, Debug)]

@@ -1,19 +1,14 @@
 //! The nodes that one plan looks at: what is free on each, and when its tasks are expected to exit.
 
-use crate::{
-    amounts::{
-        ids::{FrameworkId, TaskHandle},
-        resources::Amounts,
-        time::Time,
-    },
-    model::{
-        agents::Agent,
-        backfill::Reservation,
-        executor::Kind,
-        slot::AccountSlot,
-        state::State,
-        tasks::{Task, TaskState},
-    },
+use crate::model::{
+    agents::Agent, backfill::Reservation, executor::Kind, slot::AccountSlot, state::State,
+    tasks::Task,
+};
+use headroom_types::{
+    ids::{FrameworkId, TaskHandle},
+    resources::Amounts,
+    task_status::TaskState,
+    time::Time,
 };
 use std::time::Duration;
 

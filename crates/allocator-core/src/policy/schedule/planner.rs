@@ -7,7 +7,6 @@ use super::{
     wait::{self, Guesses, Wait},
 };
 use crate::{
-    amounts::{ids::TaskHandle, resources::Amounts, time::Time},
     model::{
         backfill::Reservation,
         slot::{AccountSlot, SeatSlot},
@@ -15,6 +14,7 @@ use crate::{
     },
     policy::fair_shares::FairShares,
 };
+use headroom_types::{ids::TaskHandle, resources::Amounts, time::Time};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

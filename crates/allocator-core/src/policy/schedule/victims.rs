@@ -4,11 +4,8 @@ use super::{
     demand::Demand,
     nodes::{End, Harm, Node, Occupant},
 };
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::slot::AccountSlot,
-    policy::fair_shares::FairShares,
-};
+use crate::{model::slot::AccountSlot, policy::fair_shares::FairShares};
+use headroom_types::{resources::Amounts, time::Time};
 use smallvec::SmallVec;
 use std::time::Duration;
 

@@ -7,10 +7,8 @@ use super::{
     demand::Demand,
     nodes::{End, Node, Occupant},
 };
-use crate::{
-    amounts::{resources::Amounts, time::Time},
-    model::state::State,
-};
+use crate::model::state::State;
+use headroom_types::{resources::Amounts, time::Time};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A reservation that starts within this time is made as soon as a request has waited at all.

@@ -2,10 +2,11 @@
 
 use super::{World, pick};
 use headroom_allocator_core::{
-    access::{Access, AccessChange, Closing, Credential, Grant, Guest, Holder, Joining, Terms},
+    access::{Access, AccessChange, Closing, Credential, Guest, Holder, Joining, Terms},
     command::{AgentHello, Command},
-    ids::AgentId,
 };
+use headroom_authorization::grant::Grant;
+use headroom_types::ids::AgentId;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use crate::{
     task::Phase,
     verdict::{Interruption, Verdict},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// A program that asks for its next start sooner than this may only write the same state again.

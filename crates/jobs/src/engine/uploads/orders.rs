@@ -5,7 +5,7 @@ use crate::{
     job::{Job, OutputPath},
     task::Phase,
 };
-use headroom_allocator_core::ids::{AgentId, TaskHandle};
+use headroom_types::ids::{AgentId, TaskHandle};
 
 /// `None`: the entry is superseded.
 pub(super) fn upload(job: &Job, agent: AgentId, kind: UploadKind, index: usize) -> Option<Upload> {

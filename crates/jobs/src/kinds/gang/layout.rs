@@ -1,10 +1,9 @@
 //! Who runs where: the ranks, addresses and ports of a gang's tasks, and the variables that tell them.
 
 use crate::{context::Rank, lent_ports::LentPorts};
-use headroom_allocator_core::{
-    effect::OfferMade,
+use headroom_allocator_core::{effect::OfferMade, request::Request};
+use headroom_types::{
     ids::{AgentId, OfferId},
-    request::Request,
     resources::{Amounts, Resources},
 };
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr, sync::Arc};
@@ -164,7 +163,8 @@ pub fn hostfile(ranks: &[Rank]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::{node::Node, ports::Ports};
+    use headroom_allocator_core::node::Node;
+    use headroom_types::ports::Ports;
 
     fn offer(number: u64, cpus: u64, ip: &str) -> Arc<OfferMade> {
         let ports = Ports::from_ranges(&[(31_000, 31_009)]).unwrap();

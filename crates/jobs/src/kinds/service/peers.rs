@@ -5,7 +5,7 @@ use crate::{
     job::{Job, Launch},
     task::Stage,
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// An agent may have been away, or too busy to receive it.

@@ -6,9 +6,8 @@ use crate::{
     job::{Handover, Job},
     task::Stage,
 };
-use headroom_allocator_core::{
-    agent_status::Standing, command::Command, ids::TaskHandle, tasks::TaskState, time::Time,
-};
+use headroom_allocator_core::{agent_status::Standing, command::Command};
+use headroom_types::{ids::TaskHandle, task_status::TaskState, time::Time};
 use std::time::Duration;
 
 /// A new instance without a check has to run for this long before the next one is replaced: most wrong ones exit at once.

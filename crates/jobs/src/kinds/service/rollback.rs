@@ -7,7 +7,7 @@ use crate::{
     spec::JobSpec,
     task::{Stage, Stop},
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 
 fn changed(job: &Job, now: Time, at: usize) -> Changed {

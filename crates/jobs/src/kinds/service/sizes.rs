@@ -6,10 +6,8 @@ use crate::{
     job::Job,
     sizing::{Pace, Seen},
 };
-use headroom_allocator_core::{
-    command::{Command, Usage},
-    tasks::TaskState,
-};
+use headroom_allocator_core::command::Command;
+use headroom_types::{report::Usage, task_status::TaskState};
 use std::{sync::Arc, time::Duration};
 
 /// Sizes change often, and a lost one is soon learned again.

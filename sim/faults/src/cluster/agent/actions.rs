@@ -11,11 +11,11 @@ use headroom_agent_core::{
     status_update::StatusUpdate,
     tasks::{Action, Input, JournalEntry},
 };
-use headroom_allocator_core::{
+use headroom_types::{
     ids::TaskHandle,
     reservation::Parts,
     resources::Resources,
-    tasks::{Reason, TaskState},
+    task_status::{Reason, TaskState},
 };
 use uuid::Uuid;
 

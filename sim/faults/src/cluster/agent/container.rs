@@ -7,7 +7,7 @@ use headroom_agent_core::{
     termination::Ending,
     update_queue::UpdateQueue,
 };
-use headroom_allocator_core::time::Time;
+use headroom_types::time::Time;
 use std::time::Duration;
 use uuid::Uuid;
 

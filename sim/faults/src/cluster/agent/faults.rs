@@ -11,7 +11,7 @@ use headroom_agent_core::{
     link::{Identity, LinkSession},
     tasks::{Input, Tasks},
 };
-use headroom_allocator_core::tasks::TaskState;
+use headroom_types::task_status::TaskState;
 use std::time::Duration;
 
 impl Agent {

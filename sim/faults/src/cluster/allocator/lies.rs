@@ -5,10 +5,10 @@ use crate::cluster::{
     message::{Call, Event},
     planted::Planted,
 };
-use headroom_allocator_core::{
+use headroom_allocator_core::machine::Machine;
+use headroom_types::{
     ids::{AgentId, FrameworkId},
-    machine::Machine,
-    tasks::{Reason, TaskState, TaskStatus},
+    task_status::{Reason, TaskState, TaskStatus},
 };
 
 /// What it says of tasks when it takes a call.

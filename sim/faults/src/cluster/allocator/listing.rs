@@ -6,7 +6,8 @@ use crate::cluster::{
     framework::{end_operations, name_of},
     journal::{Entry, Listing},
 };
-use headroom_allocator_core::{command::Command, ids::AgentId, reservation::Parts};
+use headroom_allocator_core::command::Command;
+use headroom_types::{ids::AgentId, reservation::Parts};
 
 /// The roles whose weights operators set.
 const ROLES: [&str; 3] = ["web", "db", "batch"];

@@ -11,8 +11,8 @@ use crate::cluster::{
 use headroom_allocator_core::{
     access::{AccessChange, Closing, Credential, Guest, Holder, Joining, Terms},
     command::Command,
-    ids::AgentId,
 };
+use headroom_types::ids::AgentId;
 
 /// The key that all allocators have.
 const CLUSTER: &str = "cluster";

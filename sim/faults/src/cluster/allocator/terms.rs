@@ -17,8 +17,8 @@ use headroom_allocator_core::{
     losses::LossLimit,
     machine::{Machine, Settings},
     record::Record,
-    time::Time,
 };
+use headroom_types::time::Time;
 use std::time::Duration;
 
 /// Within this time one agent is declared lost. By default it is longer, and agents whose state directories are

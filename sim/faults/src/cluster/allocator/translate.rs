@@ -11,10 +11,12 @@ use headroom_allocator_core::{
     executor::Kind,
     feedback::OperationId,
     gang::Gang,
-    ids::{AgentId, FrameworkId},
     machine::Machine,
-    tasks::{TaskState, TaskStatus},
     volume::VolumeName,
+};
+use headroom_types::{
+    ids::{AgentId, FrameworkId},
+    task_status::{TaskState, TaskStatus},
 };
 use std::{sync::Arc, time::Duration};
 

@@ -2,7 +2,7 @@
 
 use super::{Absences, Check, Verdict, expect};
 use crate::cluster::journal::{Entry, Listing, Subject};
-use headroom_allocator_core::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Messages from the time before a loss arrive within this time.

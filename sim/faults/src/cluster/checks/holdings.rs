@@ -2,7 +2,7 @@
 
 use super::{Absences, Check, Verdict, expect};
 use crate::cluster::journal::{Entry, Holding, Subject};
-use headroom_allocator_core::kind::{KINDS, ResourceKind};
+use headroom_types::kind::{KINDS, ResourceKind};
 use std::{collections::BTreeMap, sync::Arc};
 
 #[derive(Debug, Default)]

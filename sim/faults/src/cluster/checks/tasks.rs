@@ -4,7 +4,7 @@
 
 use super::{Absences, Check, Verdict, expect};
 use crate::cluster::journal::{Entry, Subject};
-use headroom_allocator_core::tasks::{Reason, TaskState};
+use headroom_types::task_status::{Reason, TaskState};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The fifth step after a launch ends then at the earliest. The allocator no longer waits for the node, so a

@@ -3,7 +3,7 @@
 
 use super::{Absences, Check, Verdict, expect};
 use crate::cluster::journal::{Entry, Subject};
-use headroom_allocator_core::tasks::TaskState;
+use headroom_types::task_status::TaskState;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// So many updates of a task wait at most (docs/reference/limits.md).

@@ -8,10 +8,10 @@ use crate::cluster::{
     journal::Entry,
     message::{Call, Event},
 };
-use headroom_allocator_core::{
-    feedback::{OperationState, OperationStatus},
+use headroom_allocator_core::feedback::{OperationState, OperationStatus};
+use headroom_types::{
     ids::FrameworkId,
-    tasks::{TaskState, TaskStatus},
+    task_status::{TaskState, TaskStatus},
 };
 use std::sync::Arc;
 

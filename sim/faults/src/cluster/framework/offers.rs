@@ -7,11 +7,11 @@ use crate::cluster::{
     journal::Entry,
     message::{Accept, Call, Task},
 };
-use headroom_allocator_core::{
-    effect::OfferMade,
+use headroom_allocator_core::effect::OfferMade;
+use headroom_types::{
     reservation::{Operation, Parts, Reservation, Tag, Volume},
     resources::{Amounts, Resources},
-    tasks::TaskState,
+    task_status::TaskState,
 };
 use std::sync::Arc;
 
@@ -109,7 +109,7 @@ impl Framework {
             if let Some((first, _)) = free.ports.ranges().first().copied()
                 && env.one_in(2)
             {
-                let port = headroom_allocator_core::ports::Ports::from_ranges(&[(first, first)]);
+                let port = headroom_types::ports::Ports::from_ranges(&[(first, first)]);
                 task.request.ports = port.unwrap_or_default();
                 free.ports = free.ports.minus(&task.request.ports);
             }

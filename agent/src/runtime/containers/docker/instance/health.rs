@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bollard::models::{HealthConfig, HealthStatusEnum};
-use headroom_allocator_core::tasks::CheckResult;
+use headroom_types::task_status::CheckResult;
 use tokio::time::sleep;
 
 use super::readiness;

@@ -11,7 +11,7 @@ use crate::api::mesos::operator::{
     seconds,
     snapshot::{FrameworkView, OfferView, Snapshot, TaskView},
 };
-use headroom_allocator_core::ids::{AgentId, FrameworkId, OfferId, TaskHandle};
+use headroom_types::ids::{AgentId, FrameworkId, OfferId, TaskHandle};
 use serde::Serialize;
 use std::collections::HashMap;
 

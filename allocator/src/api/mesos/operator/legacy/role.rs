@@ -2,11 +2,10 @@
 
 use crate::api::mesos::operator::snapshot::{RoleView, Snapshot};
 use headroom_allocator_core::{
-    kind::ResourceKind,
     quota::{Quota, limit_units},
-    resources::Amounts,
     roles::WEIGHT_ONE,
 };
+use headroom_types::{kind::ResourceKind, resources::Amounts};
 use serde::{Serialize, Serializer};
 use std::collections::HashMap;
 

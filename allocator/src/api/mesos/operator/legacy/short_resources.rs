@@ -1,7 +1,7 @@
 //! Resources in the short format of the legacy endpoints:
 //! `{"cpus":1.5,...,"ports":"[31000-31005]"}`.
 
-use headroom_allocator_core::{
+use headroom_types::{
     kind::ResourceKind,
     resources::{Amounts, Resources},
 };
@@ -57,7 +57,7 @@ impl Serialize for ShortResources {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_allocator_core::ports::Ports;
+    use headroom_types::ports::Ports;
 
     #[test]
     fn every_kind_is_named_and_what_is_lent_apart() {

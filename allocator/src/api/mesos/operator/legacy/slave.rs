@@ -13,8 +13,8 @@ use crate::{
     },
     convert::mesos::master::VERSION,
 };
-use headroom_allocator_core::{ids::AgentId, reservation::Parts, resources::Resources};
 use headroom_proto::mesos::{json::MesosJson, v1};
+use headroom_types::{ids::AgentId, reservation::Parts, resources::Resources};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 

@@ -9,7 +9,7 @@ use crate::{
     api::mesos::{master::Master, operator::snapshot::Snapshot},
     convert::mesos::master::{CAPABILITIES, VERSION},
 };
-use headroom_allocator_core::ids::{AgentId, FrameworkId};
+use headroom_types::ids::{AgentId, FrameworkId};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

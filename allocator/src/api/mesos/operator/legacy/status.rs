@@ -1,8 +1,8 @@
 //! Task updates in the format of the legacy endpoints.
 
 use crate::api::mesos::operator::states::wire_status;
-use headroom_allocator_core::tasks::TaskStatus;
 use headroom_proto::mesos::{json::MesosJson, v1};
+use headroom_types::task_status::TaskStatus;
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -12,8 +12,8 @@ use crate::{
     },
     convert::task_metadata,
 };
-use headroom_allocator_core::ids::{AgentId, TaskHandle};
 use headroom_proto::mesos::{json::MesosJson, v1};
+use headroom_types::ids::{AgentId, TaskHandle};
 use serde::Serialize;
 use std::collections::HashMap;
 

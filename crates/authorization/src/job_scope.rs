@@ -2,7 +2,7 @@
 //! the token, and must get nothing else of its owner's.
 
 use super::{Action, Denied};
-use crate::amounts::ids::FrameworkId;
+use headroom_types::ids::FrameworkId;
 
 /// The calling job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

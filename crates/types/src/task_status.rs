@@ -1,6 +1,6 @@
 //! The state of a task and its reason, as frameworks see them.
 
-use crate::amounts::ids::{AgentId, TaskHandle};
+use crate::ids::{AgentId, TaskHandle};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use thiserror::Error;

@@ -3,7 +3,7 @@
 //! destroy as they are.
 
 use super::{Kind, MAX_DEPTH, MAX_LABELS, MAX_PARTS, Parts, Tag, is_below};
-use crate::amounts::{
+use crate::{
     names::MAX_NAME_BYTES,
     resources::{Amounts, Resources},
 };
@@ -215,7 +215,7 @@ fn check_stack(tag: &Tag, resources: &Resources) -> Result<(), Fault> {
 fn is_reservable(role: &str) -> bool {
     role != "*"
         && role.len() <= MAX_NAME_BYTES
-        && role.split('/').all(crate::model::roles::is_role_name)
+        && role.split('/').all(crate::role_names::is_role_name)
 }
 
 /// The tag without its innermost reservation, which must be a dynamic one.

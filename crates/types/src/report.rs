@@ -1,16 +1,18 @@
 //! What agents report of their nodes and tasks in each step.
 
 use crate::{
-    amounts::{ids::TaskHandle, ports::Ports, resources::Amounts},
-    model::{
-        forecast::{DayPeak, Quality, Warmup},
-        time_use::TaskTotals,
-    },
+    forecast::{DayPeak, Quality, Warmup},
+    ids::TaskHandle,
+    ports::Ports,
+    resources::Amounts,
+    time_use::TaskTotals,
 };
 use std::{collections::BTreeMap, ops::AddAssign, sync::Arc};
 
 /// The risk of a node of which nothing is known: it comes after the calm ones, and before those that are often busy.
 pub const UNKNOWN_RISK_MILLI: u16 = 100;
+/// The `lending_reason` of an agent without cgroups. Agents of all releases send these words.
+pub const NO_CGROUPS: &str = "the agent has no cgroups, so it cannot reclaim lent resources";
 
 /// CPUs and memory, each absent where it could not be measured or predicted; thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

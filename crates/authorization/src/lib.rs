@@ -5,8 +5,11 @@
 //! and `root` are one. People and frameworks of other machines may do what they were granted, and the
 //! principals of Mesos' files what its rules allow ([`Acls`]). A task that one of those launched may do
 //! only what both its user and its launcher may.
+#![forbid(unsafe_code)]
 
+pub mod acls;
 mod denied;
+pub mod grant;
 mod job_scope;
 mod missing_right;
 mod named;
@@ -14,8 +17,8 @@ mod named;
 mod tests;
 
 use crate::{
-    model::access::Grant,
-    policy::acls::{Acls, Act},
+    acls::{Acls, Act},
+    grant::Grant,
 };
 use std::{fmt, sync::Arc};
 

@@ -1,6 +1,6 @@
 //! A table of values with ids. Each value has a slot, which other columns use as their index.
 
-use crate::amounts::lookup::ById;
+use crate::collections::lookup::ById;
 use std::{collections::BTreeMap, hash::Hash};
 
 /// Values by id and by slot. Vacant slots are reused.

@@ -1,6 +1,6 @@
 //! Dominant shares: the largest part that somebody holds of the cluster's total in any kind.
 
-use crate::amounts::{kind::KINDS, resources::Amounts};
+use headroom_types::{kind::KINDS, resources::Amounts};
 
 /// A dominant share in billionths of the cluster, divided by the weight.
 pub(crate) type Share = u64;

@@ -23,7 +23,7 @@ impl ResourceKind {
     pub const LABELS: [&'static str; KINDS] = ["CPUs", "MiB of memory", "MiB of disk", "GPUs"];
 
     /// An amount with one of [`Self::LABELS`]: `1 CPU`, `2 CPUs`.
-    pub(crate) fn quantity(amount: f64, label: &str) -> String {
+    pub fn quantity(amount: f64, label: &str) -> String {
         format!("{amount} {}", if amount == 1.0 { label.trim_end_matches('s') } else { label })
     }
 

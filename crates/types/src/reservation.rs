@@ -8,7 +8,7 @@ mod operation;
 
 pub use operation::{Fault, Operation};
 
-use crate::amounts::resources::Resources;
+use crate::resources::Resources;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::Deref};
 
@@ -297,7 +297,7 @@ impl fmt::Display for Parts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::amounts::resources::Amounts;
+    use crate::resources::Amounts;
 
     fn cpus(cpus: u64) -> Resources {
         Amounts::of(cpus, 0).into()

@@ -1,7 +1,7 @@
 //! The words of a refusal: what may not be done, and what to do instead.
 
 use super::{MissingRight, Object};
-use crate::policy::acls::Act;
+use crate::acls::Act;
 use thiserror::Error;
 
 /// Why a caller may not do something, and what to do instead.

@@ -1,9 +1,7 @@
 //! Names the right that a person or framework lacks, and the command that grants it.
 
-use crate::{
-    amounts::names::shell_word,
-    model::access::{ALL, Grant},
-};
+use crate::grant::{ALL, Grant};
+use headroom_types::names::shell_word;
 use std::fmt;
 
 /// One part of a [`Grant`].

@@ -2,7 +2,7 @@
 //! parentheses marks a reserved part: `cpus(web):2`.
 
 use super::{AmountError, Amounts, Resources};
-use crate::amounts::{kind::ResourceKind, ports::Ports};
+use crate::{kind::ResourceKind, ports::Ports};
 use std::{collections::BTreeMap, fmt};
 use thiserror::Error;
 
@@ -116,7 +116,7 @@ impl fmt::Display for AsText<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::amounts::kind::KINDS;
+    use crate::kind::KINDS;
     use proptest::{array::UniformArrayStrategy, prelude::*};
 
     fn unreserved(text: &str) -> Resources {

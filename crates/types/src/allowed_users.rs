@@ -1,7 +1,7 @@
 //! Who may run tasks on a node, as the node's own settings say. Its agent enforces them, and publishes them
 //! as attributes, so that work is not placed where it would be refused.
 
-use crate::amounts::names::MAX_NAME_BYTES;
+use crate::names::MAX_NAME_BYTES;
 use std::{collections::BTreeMap, fmt, ops::Bound};
 
 /// Begins the names of all these attributes.
@@ -71,7 +71,7 @@ pub fn attributes(users: Option<&[String]>, allow_root: bool, allow_docker: bool
 }
 
 /// Whether some user may not run on the node.
-pub(crate) fn restricts_users(attributes: &Attributes) -> bool {
+pub fn restricts_users(attributes: &Attributes) -> bool {
     attributes.contains_key(USERS) || attributes.contains_key(ROOT)
 }
 
@@ -88,7 +88,7 @@ pub fn exclusion<'a>(attributes: &Attributes, user: &'a str) -> Option<Exclusion
     (has_list && !is_listed).then_some(Exclusion::Unlisted(user))
 }
 
-pub(crate) fn refuses_docker(attributes: &Attributes) -> bool {
+pub fn refuses_docker(attributes: &Attributes) -> bool {
     attributes.contains_key(DOCKER)
 }
 

@@ -1,7 +1,7 @@
 //! Amounts by name in files, in whole units: `{"cpus": 2, "mem": 1024}`.
 
 use super::{AmountError, Amounts};
-use crate::amounts::kind::{KINDS, ResourceKind};
+use crate::kind::{KINDS, ResourceKind};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeSeed, Error, MapAccess, Visitor},

@@ -86,7 +86,7 @@ impl Ports {
     }
 
     /// Reads what copies of the set count.
-    pub(crate) fn read(&self) -> u64 {
+    pub fn read(&self) -> u64 {
         self.0.as_ref().map_or(0, |ranges| Arc::strong_count(ranges) as u64)
     }
 
@@ -155,7 +155,7 @@ impl Ports {
     }
 
     /// Moves `some` of them into another set. Mostly they are none or all, and no copy is counted.
-    pub(crate) fn move_to(&mut self, other: &mut Self, some: &Self) {
+    pub fn move_to(&mut self, other: &mut Self, some: &Self) {
         if other.is_empty() && self.is_same(some) {
             std::mem::swap(self, other);
         } else if !some.is_empty() {

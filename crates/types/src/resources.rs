@@ -3,7 +3,7 @@
 pub mod named;
 pub mod text;
 
-use crate::amounts::{
+use crate::{
     kind::{KINDS, ResourceKind},
     ports::Ports,
 };
@@ -47,7 +47,7 @@ pub enum AmountError {
         value: f64,
     },
     /// A port range runs backwards, or there are too many.
-    #[error("ports: a range ends before it starts, or there are more than {max} ranges", max = crate::amounts::ports::MAX_RANGES)]
+    #[error("ports: a range ends before it starts, or there are more than {max} ranges", max = crate::ports::MAX_RANGES)]
     Ports,
 }
 
@@ -167,6 +167,20 @@ impl Amounts {
         self.gpus_milli().is_multiple_of(1_000)
     }
 
+    /// Without the part of a GPU that only a share can use.
+    #[must_use]
+    pub fn with_whole_gpus(self) -> Self {
+        self.with_gpus(self.gpus_milli() / 1_000 * 1_000)
+    }
+
+    /// Whether one offer can be for both: a share of a GPU is the only one in its offer.
+    #[must_use]
+    pub const fn can_join(self, other: Self) -> bool {
+        self.has_whole_gpus() && other.has_whole_gpus()
+            || self.gpus_milli() == 0
+            || other.gpus_milli() == 0
+    }
+
     /// Whether every amount is zero.
     #[must_use]
     pub fn is_zero(self) -> bool {
@@ -255,7 +269,7 @@ impl From<Amounts> for Resources {
 
 impl Resources {
     /// Takes these amounts out, and all ports.
-    pub(crate) fn take_some(&mut self, amounts: Amounts) -> Self {
+    pub fn take_some(&mut self, amounts: Amounts) -> Self {
         self.amounts = self.amounts.minus(amounts);
         Self { amounts, ports: std::mem::take(&mut self.ports) }
     }

@@ -1,7 +1,7 @@
 //! Operations on a small agent, one by one and at random.
 
 use super::*;
-use crate::model::reservation::{Reservation, Volume};
+use crate::reservation::{Reservation, Volume};
 use proptest::prelude::*;
 
 fn amounts(cpus: u64, disk: u64) -> Resources {

@@ -1,7 +1,7 @@
 //! What people and frameworks of other machines may do: what was granted, and what Mesos' rules allow.
 
 use super::{Account, Action, Denied, MissingRight, Named, Object, Right, Thing};
-use crate::policy::acls::{Acls, Act};
+use crate::acls::{Acls, Act};
 
 impl Named {
     pub(super) fn may(&self, action: Action<'_>) -> Result<(), Denied> {
