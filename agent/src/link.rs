@@ -2,6 +2,7 @@
 //! [`LinkSession`] decides whom the agent obeys and when it connects again.
 
 pub(crate) mod allocator_check;
+pub mod connection;
 mod directory_identity;
 pub(crate) mod directory_probe;
 pub(crate) mod downloads;
@@ -34,6 +35,7 @@ use crate::{
     state::identity::IdentityFile,
     tasks::{self, gpus, order_journal::OrderJournal},
 };
+use connection::keep_alive;
 use headroom_agent_core::{
     link::{LeaseTerms, LinkSession, OldEpoch, Outage},
     owner_ports,
@@ -60,7 +62,6 @@ use tokio::{
     time::{interval, sleep, sleep_until, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Endpoint;
 use tracing::{debug, error, info, warn};
 
 /// The name of Docker in the list of missing parts.
@@ -69,23 +70,11 @@ pub(crate) const DOCKER: &str = "Docker";
 const MAX_OUTGOING: usize = 1_024;
 /// Maximum size of a status update: the link's bound, less the rest of the message.
 const MAX_UPDATE_BYTES: usize = MAX_LINK_MESSAGE_BYTES - 4_096;
-/// Time between two probes of the stream. It disconnects after twice that time without an answer.
-const KEEPALIVE: Duration = Duration::from_secs(5);
 
 /// Interval at which a connected agent looks whether somebody has joined again.
 const MEMBERSHIP_CHECK: Duration = Duration::from_secs(2);
 /// The longest wait for messages that the allocator sent before it stopped reading.
 const LAST_MESSAGES: Duration = Duration::from_secs(1);
-
-/// Settings of an agent's connection: it breaks soon after the allocator has fallen silent.
-#[must_use]
-pub fn keep_alive(endpoint: Endpoint) -> Endpoint {
-    endpoint
-        .connect_timeout(KEEPALIVE)
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
-        .keep_alive_while_idle(true)
-}
 
 /// The reason for the end of a connection.
 #[derive(Debug, Error)]

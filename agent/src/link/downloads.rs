@@ -6,7 +6,11 @@ mod parts;
 use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket};
 use crate::{
     cgroup::in_idle_io_class,
-    link::{allocator_check, freezes, keep_alive, membership, pulls::Pulls},
+    link::{
+        connection::{allocators, connect},
+        freezes,
+        pulls::Pulls,
+    },
     runtime::{
         containers::{Layout, SupervisorSpec},
         supervisor::SPEC_FILE,
@@ -18,7 +22,7 @@ use headroom_agent_core::{
     disk_space::MIN_FREE_BYTES,
     failure::{FailureCause, StartFailure},
 };
-use headroom_client::discovery::{Allocators, root_cause};
+use headroom_client::discovery::Allocators;
 use headroom_server::{
     store::{ObjectId, STALL_TIMEOUT, StoreError},
     transfer::{Content, with_fallback},
@@ -38,7 +42,7 @@ use tokio::{
     task::spawn_blocking,
     time::sleep,
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::Code;
 
 /// That for another image than the container's has a login.
 const MAX_REQUEST_BYTES: u64 = 256 << 10;
@@ -174,31 +178,6 @@ impl Downloads {
             Content::Parts(parts) => parts::join(channel, parts, id, &dir).await,
         }
     }
-}
-
-fn unavailable(problem: String) -> StoreError {
-    Box::new(Status::unavailable(problem)).into()
-}
-
-/// `given`: the allocators of the agent's settings.
-pub(crate) fn allocators(
-    layout: &Layout,
-    given: Option<&Allocators>,
-) -> Result<Allocators, StoreError> {
-    membership::allocators(&layout.meta(), given).map_err(|error| unavailable(error.to_string()))
-}
-
-/// Opens a connection beside the link. `is_checked`: see [`allocator_check`].
-pub(crate) async fn connect(
-    allocators: &Allocators,
-    is_checked: bool,
-) -> Result<Channel, StoreError> {
-    let channel = allocators.connect(keep_alive).await;
-    let channel = channel.map_err(|error| unavailable(root_cause(&error)))?;
-    if is_checked {
-        allocator_check::check(allocators, true).await.map_err(|it| unavailable(it.to_string()))?;
-    }
-    Ok(channel)
 }
 
 fn failure_of(error: &StoreError) -> StartFailure {

@@ -2,7 +2,7 @@
 //! of them.
 
 use crate::{
-    link::{downloads, helper},
+    link::{connection, helper},
     runtime::containers::Layout,
     sandbox::fetcher::image::store::{Reply, Request},
     sys::unix_socket::receive_with_descriptor,
@@ -93,8 +93,11 @@ impl Relay {
             let leader = self.order.leader.parse::<Allocators>();
             let leader = leader.map_err(|error| StoreError::Read(io::Error::other(error)))?;
             let layout = Layout::new(self.order.state_dir.clone());
-            downloads::connect(&downloads::allocators(&layout, Some(&leader))?, self.order.is_alone)
-                .await
+            connection::connect(
+                &connection::allocators(&layout, Some(&leader))?,
+                self.order.is_alone,
+            )
+            .await
         };
         self.channel.get_or_try_init(connect).await.cloned()
     }

@@ -4,7 +4,7 @@
 mod checkpoint;
 
 use crate::{
-    link::{downloads, freezes, helper, logs},
+    link::{connection, freezes, helper, logs},
     runtime::containers::{Layout, free_and_floor},
     sandbox::archive::{CopyLimits, Listing, PackError, Selection},
 };
@@ -115,8 +115,8 @@ fn carry_out() -> io::Result<wire::UploadReport> {
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let leader: Allocators = leader.parse().map_err(io::Error::other)?;
     let report = runtime.block_on(async {
-        let allocators = downloads::allocators(&layout, Some(&leader))?;
-        let store = InputsClient::new(downloads::connect(&allocators, is_alone).await?);
+        let allocators = connection::allocators(&layout, Some(&leader))?;
+        let store = InputsClient::new(connection::connect(&allocators, is_alone).await?);
         let slots = Arc::new(Semaphore::new(MAX_PARALLEL_UPLOADS as usize));
         let uploader = Arc::new(Uploader { layout, limits, store, order, slots });
         Ok::<_, StoreError>(uploader.answer_all().await)

@@ -5,7 +5,7 @@ use crate::{
     loopback::stored,
     wire::{LONG, resources},
 };
-use headroom_agent::link::keep_alive;
+use headroom_agent::link::connection::keep_alive;
 use headroom_agent_core::link::{Identity, LinkSession};
 use headroom_client::Allocators;
 use headroom_proto::v1::{

@@ -2,7 +2,7 @@
 
 use super::{Pulls, process::StoreAccess};
 use crate::{
-    link::{downloads, puller::Failure},
+    link::{connection, puller::Failure},
     runtime::{
         containers::{ContainerSpec, ImageSpec},
         inputs::RETRY,
@@ -100,8 +100,8 @@ impl Pulls {
         let (channel, allocators) = match connection.take() {
             Some(open) => open,
             None => {
-                let allocators = downloads::allocators(&self.layout, self.allocators.as_ref())?;
-                (downloads::connect(&allocators, true).await?, allocators)
+                let allocators = connection::allocators(&self.layout, self.allocators.as_ref())?;
+                (connection::connect(&allocators, true).await?, allocators)
             }
         };
         let mut client = NodeImagesClient::new(channel.clone());
