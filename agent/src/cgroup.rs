@@ -51,7 +51,7 @@ pub(crate) use freezer::{FreezeReason, take_frozen_times};
 pub use group::{Group, GroupDir};
 pub use hierarchy::{Controller, Hierarchy, Mode, all_mount_points};
 pub use io::IoLimit;
-pub(crate) use io_class::{enter_idle_io_class, enter_lowest_priority, in_idle_io_class};
+pub(crate) use io_class::enter_lowest_priority;
 pub(crate) use memory::MemoryPeak;
 pub use naming::{DEFAULT_PARENT, uses_slices};
 pub use owner::{Owner, OwnerError, Ownership};

@@ -8,13 +8,13 @@ pub mod reserved;
 
 pub use access::NodeAccess;
 pub use joined::JoinSettings;
-pub use lent_work::{IsolationMode, PortRange};
+pub use lent_work::PortRange;
 
 use crate::{
     cgroup::SwapPolicy,
     measure::probe::DEFAULT_SLOTS,
     runtime::{
-        containers::{Layout, docker},
+        containers::{IsolationMode, Layout, docker},
         network::Subnet,
         outputs::Rotation,
     },
@@ -639,6 +639,7 @@ impl Config {
 
 #[cfg(test)]
 mod random_settings;
+mod runtime;
 
 #[cfg(test)]
 mod tests {

@@ -166,7 +166,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let own_tree = tree.clone();
     let probe = load_probe(&config, tree.as_ref());
-    let network_filter = crate::runtime::containers::LazyNetworkFilter::new(&config, tree.as_ref());
+    let network_filter = config.network_filter(tree.as_ref());
     let expects_isolation = config.isolates_everybody() || config.lends_only_with_isolation();
     let isolation_lack = match &network_filter {
         Some(filter) if expects_isolation && tree.is_some() => filter.get().err().cloned(),
@@ -292,7 +292,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     };
     let switch =
         lending_switch::obey(config.state_dir.clone(), hours, meter.clone(), tasks.clone());
-    let janitor = SandboxCollector::new(&config);
+    let janitor = SandboxCollector::new(config.collector_settings());
     if let Some(migration) = migration {
         thread::Builder::new().spawn(move || migration.finish()).map_err(DaemonError::Thread)?;
     }

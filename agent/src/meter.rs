@@ -197,7 +197,7 @@ impl Meter {
             is_ruled_by_others: false,
             state_dir: config.state_dir.clone(),
             disk_floor_bytes: config.disk_floor_bytes(),
-            floors: Floors::new(config),
+            floors: config.floors(),
             step_number: 0,
             outputs,
         }

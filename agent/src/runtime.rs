@@ -2,6 +2,7 @@
 
 pub(crate) mod caches;
 pub mod containers;
+pub mod descriptors;
 pub(crate) mod exec_streams;
 pub(crate) mod inputs;
 pub mod inspection;

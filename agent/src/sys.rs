@@ -2,11 +2,9 @@
 
 pub mod block;
 pub(crate) mod bpf;
-pub(crate) mod clock;
+pub mod clock;
 pub mod cpu_list;
-pub mod descriptors;
 pub(crate) mod file;
-pub(crate) mod full_disk;
 pub(crate) mod inherited;
 pub mod memory;
 pub(crate) mod mount_api;

@@ -41,7 +41,7 @@ use crate::{
     runtime::containers::{
         Container, ContainerError, Containerizer, Floors, IsolationPolicy, Remover, docker,
     },
-    sys::clock::{now, unix_ms},
+    sys::clock::now,
     tasks::{
         environment::Place,
         executors::{ExecutorSession, Node},
@@ -55,7 +55,7 @@ use headroom_agent_core::{
     tasks::{Input, Now, Tasks},
 };
 use headroom_proto::v1 as wire;
-use headroom_server::lending_report::counter::Reading;
+use headroom_server::{clock::unix_ms, lending_report::counter::Reading};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -175,13 +175,13 @@ impl TaskManager {
             allocators: Default::default(),
             access: config.access(),
             access_of_running: config.access_by_settings(),
-            isolation: IsolationPolicy::new(config),
+            isolation: IsolationPolicy::new(&config.isolation_settings()),
             image_refusal: config.image_refusal(),
             node_environment: node_environment::NodeEnvironment::new(config),
             has_package_cache: config.package_cache_mib > 0,
             docker_absence: None,
             disk_space: disk_space::DiskSpace::start(config, outputs.inbox.clone())?,
-            floors: Floors::new(config),
+            floors: config.floors(),
             local_lending: LocalLending::default(),
             lending_report: None,
             unlogged: BTreeSet::new(),

@@ -7,21 +7,14 @@ use std::fs;
 
 use super::group::subtree;
 use super::{Controller, Group, control_file};
-use crate::sys::priority::{io_priority, set_io_priority, set_nice};
+use crate::sys::priority::{
+    DEFAULT_IO, IDLE_IO, IO_CLASS_SHIFT, THIS_THREAD, enter_idle_io_class, io_priority,
+    set_io_priority, set_nice,
+};
 
-const CLASS_SHIFT: u32 = 13;
-const IDLE: libc::c_long = 3 << CLASS_SHIFT;
-/// The priority follows from the nice value.
-const DEFAULT: libc::c_long = 0;
 const LENT_NICE: i32 = 19;
-const THIS_THREAD: i32 = 0;
 /// A thread that is forked during a pass may have the old class, so passes repeat until none changes anything.
 const MAX_PASSES: usize = 8;
-
-/// Puts the calling thread and its future children into the idle class. Every user may do that.
-pub(crate) fn enter_idle_io_class() {
-    set_io_priority(THIS_THREAD, IDLE);
-}
 
 /// For the first thread of a lent task.
 pub(crate) fn enter_lowest_priority() {
@@ -29,23 +22,14 @@ pub(crate) fn enter_lowest_priority() {
     set_nice(THIS_THREAD, LENT_NICE);
 }
 
-/// Runs `work` in the idle class.
-pub(crate) fn in_idle_io_class<T>(work: impl FnOnce() -> T) -> T {
-    let before = io_priority(THIS_THREAD).unwrap_or(DEFAULT);
-    set_io_priority(THIS_THREAD, IDLE);
-    let result = work();
-    set_io_priority(THIS_THREAD, before);
-    result
-}
-
 impl Group {
     /// Moves all threads into the idle class, or those of the idle class back to the default.
     pub(crate) fn set_threads_io_class(&self, idle: bool) {
         let change = |thread: &i32| {
-            let is_idle =
-                io_priority(*thread).map(|priority| priority >> CLASS_SHIFT == IDLE >> CLASS_SHIFT);
+            let is_idle = io_priority(*thread)
+                .map(|priority| priority >> IO_CLASS_SHIFT == IDLE_IO >> IO_CLASS_SHIFT);
             let has_changed = is_idle == Some(!idle)
-                && set_io_priority(*thread, if idle { IDLE } else { DEFAULT });
+                && set_io_priority(*thread, if idle { IDLE_IO } else { DEFAULT_IO });
             if has_changed {
                 set_nice(*thread, if idle { LENT_NICE } else { 0 });
             }

@@ -1,13 +1,15 @@
 //! The settings that keep the work of others within bounds on this node.
 
 use super::{Config, ConfigError, access::NodeAccess};
-use crate::{config::names::MAX_ATTRIBUTES, runtime::network::MAX_POLICY_ENTRIES};
-use clap::ValueEnum;
+use crate::{
+    config::names::MAX_ATTRIBUTES,
+    runtime::{containers::IsolationMode, network::MAX_POLICY_ENTRIES},
+};
 use headroom_agent_core::lending_hours::Hours;
 use headroom_client::discovery::Allocators;
 use headroom_types::allowed_users::PREFIX;
 use jiff::tz::TimeZone;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     io,
@@ -25,21 +27,6 @@ const MAX_SHUTDOWN_S: u64 = 75;
 /// The kernel allocates a table of this size at once.
 const MAX_SOCKETS: u32 = 1 << 20;
 const MAX_PERIODS: usize = 256;
-
-/// Which lent tasks are isolated from the node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum IsolationMode {
-    /// Those of other people; on a node that only lends, the same as on
-    #[default]
-    Auto,
-    /// Also those of local users and of the operator
-    On,
-    /// None
-    Off,
-    /// All, without exceptions, and none runs as root
-    Strict,
-}
 
 /// An entry of `owner_ports`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

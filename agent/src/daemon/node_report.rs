@@ -1,12 +1,15 @@
 //! The node's own lending report, for its owner. It is written rarely, because the disk is the owner's.
 
 use super::local_tasks::{self, LocalTask};
-use crate::{runtime::containers::Layout, sys::clock::unix_ms};
+use crate::runtime::containers::Layout;
 use headroom_proto::v1 as wire;
-use headroom_server::lending_report::{
-    counter::{Phase, Reading, Subject},
-    recorder::Recorder,
-    summary::Summary,
+use headroom_server::{
+    clock::unix_ms,
+    lending_report::{
+        counter::{Phase, Reading, Subject},
+        recorder::Recorder,
+        summary::Summary,
+    },
 };
 use headroom_types::time::millis;
 use std::{io, sync::Arc, time::Duration};

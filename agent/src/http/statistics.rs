@@ -5,6 +5,7 @@ use super::{
     response::{Jsonp, unready},
     sources::Sources,
 };
+use crate::sys::clock::ticks_per_second;
 use crate::{
     cgroup::{Controller, Group, GroupDir},
     sys::parse::{cpu_stat, number, value_of},
@@ -13,7 +14,6 @@ use crate::{
 use axum::{Router, extract::State, response::Response, routing::any};
 use headroom_server::clock::since_1970;
 use headroom_types::resources::MIB;
-use nix::unistd::{SysconfVar, sysconf};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::fs;
@@ -120,7 +120,7 @@ fn processor(group: &Group, statistics: &mut Statistics) {
         let text = read(dir, if dir.v2 { "cpu.stat" } else { "cpuacct.stat" }).unwrap_or_default();
         let keys: [&[u8]; 2] =
             if dir.v2 { [b"user_usec", b"system_usec"] } else { [b"user", b"system"] };
-        let unit = if dir.v2 { Some(1e6) } else { ticks_per_second() };
+        let unit = if dir.v2 { Some(1e6) } else { ticks_per_second().map(|ticks| ticks as f64) };
         let [user, system] = keys.map(|key| value_of(&text, key));
         let seconds = |count: Option<u64>| count.zip(unit).map(|(count, unit)| count as f64 / unit);
         statistics.add("cpus_user_time_secs", seconds(user));
@@ -160,9 +160,4 @@ fn memory(group: &Group, statistics: &mut Statistics) {
 
 fn read(dir: &GroupDir, file: &str) -> Option<Vec<u8>> {
     fs::read(dir.path.join(file)).ok()
-}
-
-/// The unit of `cpuacct.stat`, in ticks per second.
-fn ticks_per_second() -> Option<f64> {
-    sysconf(SysconfVar::CLK_TCK).ok().flatten().map(|ticks| ticks as f64)
 }

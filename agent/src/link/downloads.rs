@@ -5,7 +5,6 @@ mod parts;
 
 use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket};
 use crate::{
-    cgroup::in_idle_io_class,
     link::{
         connection::{allocators, connect},
         freezes,
@@ -16,11 +15,12 @@ use crate::{
         supervisor::SPEC_FILE,
     },
     state::checkpoint,
-    sys::full_disk,
+    sys::priority::in_idle_io_class,
 };
 use headroom_agent_core::{
     disk_space::MIN_FREE_BYTES,
     failure::{FailureCause, StartFailure},
+    full_disk,
 };
 use headroom_client::discovery::Allocators;
 use headroom_server::{

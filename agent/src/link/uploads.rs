@@ -1,12 +1,13 @@
 //! Carries out the allocator's orders to upload files. The agent keeps no list of them: an order ends with its stream.
 
 use crate::{
-    cgroup::{Class, in_idle_io_class},
+    cgroup::Class,
     link::{
         helper::{Helper, Helpers},
         logs, uploader,
     },
     runtime::containers::Layout,
+    sys::priority::in_idle_io_class,
     tasks,
 };
 use headroom_client::Allocators;

@@ -5,10 +5,11 @@ use super::{
     scheduler::{self, SCHED_EXT},
     time_use,
 };
+use crate::sys::clock::ticks_per_second;
 use crate::{
     config::Switch,
     measure::{
-        files::{Cadence, FileSample, NodeFiles, NodeSample},
+        files::{Cadence, FileSample, NodeSample},
         probe::WaitHistogram,
     },
     runtime::containers::free_for_launch,
@@ -183,7 +184,7 @@ fn task_sample(
 }
 
 fn node_sample(now: Time, files: &NodeSample) -> Sample {
-    let tick_ns = NodeFiles::ticks_per_second().map(|ticks| 1_000_000_000 / ticks);
+    let tick_ns = ticks_per_second().map(|ticks| 1_000_000_000 / ticks);
     Sample {
         at: now,
         // Time that the hypervisor gave to others is as little there for tasks as time that was used.

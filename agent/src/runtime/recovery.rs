@@ -1,13 +1,11 @@
 //! Finds the containers of an earlier agent: running, ended, lost, or cut short in their launch.
 
-use crate::state::checkpoint::{CheckpointError, load_or_set_aside};
-use crate::{
-    runtime::{
-        containers::{ContainerSpec, Layout, SupervisorSpec},
-        supervisor::{EXIT_FILE, Identity, SPEC_FILE, SUPERVISOR_FILE, SupervisorHandle, boot_id},
-    },
-    sys::descriptors,
+use crate::runtime::{
+    containers::{ContainerSpec, Layout, SupervisorSpec},
+    descriptors,
+    supervisor::{EXIT_FILE, Identity, SPEC_FILE, SUPERVISOR_FILE, SupervisorHandle, boot_id},
 };
+use crate::state::checkpoint::{CheckpointError, load_or_set_aside};
 use headroom_agent_core::exit::Exit;
 use std::{
     fs, io,

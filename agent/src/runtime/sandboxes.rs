@@ -10,7 +10,6 @@ pub(crate) mod gc;
 pub use gc::{Collected, MIN_AGE, collect, max_age};
 
 use crate::{
-    config::Config,
     runtime::{
         caches::eviction::{self, CacheTrimmer, InUse},
         containers::{Layout, free_and_floor, is_below_floor},
@@ -37,15 +36,24 @@ const PAUSE: Duration = Duration::from_secs(60);
 /// Frameworks of deleted jobs that wait for the thread, or for a container to end. The sandboxes of others expire.
 pub(crate) const MAX_DELETED: usize = 10_000;
 
+/// The operator's limits for old sandboxes and cached files.
+#[derive(Debug)]
+pub struct CollectorSettings {
+    pub layout: Layout,
+    /// How long the sandbox of a finished task stays on an empty disk.
+    pub delay: Duration,
+    pub headroom_percent: u64,
+    pub fetcher_cache_bytes: u64,
+    pub floor_bytes: Option<u64>,
+    pub lends_only: bool,
+    /// The bounds of the caches of images and Python environments.
+    pub cache_bounds: headroom_agent_core::cache::Bounds,
+}
+
 /// Removes old sandboxes and cached files, with the operator's limits.
 #[derive(Debug)]
 pub struct SandboxCollector {
-    layout: Layout,
-    delay: Duration,
-    headroom_percent: u64,
-    cache_bytes: u64,
-    floor_bytes: Option<u64>,
-    lends_only: bool,
+    settings: CollectorSettings,
     /// Frameworks of deleted jobs that still have a container.
     deleted: BTreeSet<String>,
     caches: CacheTrimmer,
@@ -54,18 +62,9 @@ pub struct SandboxCollector {
 
 impl SandboxCollector {
     #[must_use]
-    pub fn new(config: &Config) -> Self {
-        Self {
-            layout: config.layout(),
-            delay: Duration::from_secs(config.gc_delay_s),
-            headroom_percent: config.gc_disk_headroom_percent,
-            cache_bytes: config.fetch().cache_bytes,
-            floor_bytes: config.disk_floor_bytes(),
-            lends_only: config.lend_only,
-            deleted: BTreeSet::new(),
-            caches: CacheTrimmer::new(config.layout(), config.cache_bounds()),
-            last_scan: None,
-        }
+    pub fn new(settings: CollectorSettings) -> Self {
+        let caches = CacheTrimmer::new(settings.layout.clone(), settings.cache_bounds);
+        Self { settings, deleted: BTreeSet::new(), caches, last_scan: None }
     }
 
     /// Collects periodically, forever. `deletions`: the frameworks of deleted jobs.
@@ -76,7 +75,7 @@ impl SandboxCollector {
             tokio::select! {
                 _ = rounds.tick() => self.collect(),
                 Some(framework) = deletions.recv() => {
-                    if !gc::remove_framework(&self.layout, &framework) && self.deleted.len() < MAX_DELETED {
+                    if !gc::remove_framework(&self.settings.layout, &framework) && self.deleted.len() < MAX_DELETED {
                         self.deleted.insert(framework);
                     }
                 }
@@ -85,27 +84,37 @@ impl SandboxCollector {
     }
 
     fn collect(&mut self) {
-        self.deleted.retain(|framework| !gc::remove_framework(&self.layout, framework));
+        self.deleted.retain(|framework| !gc::remove_framework(&self.settings.layout, framework));
         self.follow_clock();
-        if let Some((free, floor)) = free_and_floor(self.layout.state(), self.floor_bytes) {
-            eviction::free(&self.layout, floor.minus(free), InUse::Stays);
+        if let Some((free, floor)) =
+            free_and_floor(self.settings.layout.state(), self.settings.floor_bytes)
+        {
+            eviction::free(&self.settings.layout, floor.minus(free), InUse::Stays);
         }
         self.caches.trim();
-        spare::trim(&self.layout.spare_inputs());
-        let is_below_floor = is_below_floor(self.layout.state(), self.floor_bytes);
-        let max_age = max_age(self.layout.state(), self.delay, self.headroom_percent);
+        spare::trim(&self.settings.layout.spare_inputs());
+        let is_below_floor =
+            is_below_floor(self.settings.layout.state(), self.settings.floor_bytes);
+        let max_age = max_age(
+            self.settings.layout.state(),
+            self.settings.delay,
+            self.settings.headroom_percent,
+        );
         let retention = Retention {
             scratch: max_age,
-            results: self.delay,
+            results: self.settings.delay,
             is_below_floor,
-            lends_only: self.lends_only,
+            lends_only: self.settings.lends_only,
         };
         self.scan_if_due(retention, Instant::now());
-        let is_disk_full = max_age == MIN_AGE && self.delay > MIN_AGE;
-        inputs::trim(&self.layout, if is_disk_full { 0 } else { self.cache_bytes });
-        let users = fs::read_dir(self.layout.cache()).into_iter().flatten().flatten();
+        let is_disk_full = max_age == MIN_AGE && self.settings.delay > MIN_AGE;
+        inputs::trim(
+            &self.settings.layout,
+            if is_disk_full { 0 } else { self.settings.fetcher_cache_bytes },
+        );
+        let users = fs::read_dir(self.settings.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
-        if let Err(error) = fetcher::make_room(&users, self.cache_bytes) {
+        if let Err(error) = fetcher::make_room(&users, self.settings.fetcher_cache_bytes) {
             warn!("cannot clean up the cache of fetched files: {error}");
         }
     }
@@ -114,7 +123,7 @@ impl SandboxCollector {
         if self.last_scan.is_some_and(|(at, scan)| !scan.is_outdated(now - at, retention)) {
             return;
         }
-        let collected = collect(&self.layout, retention, SystemTime::now());
+        let collected = collect(&self.settings.layout, retention, SystemTime::now());
         for error in &collected.faults {
             warn!("cannot remove a sandbox: {error}");
         }
@@ -132,13 +141,13 @@ impl SandboxCollector {
 
     /// Sandboxes keep their ages when the wall clock leaps.
     fn follow_clock(&self) {
-        let (path, now) = (self.layout.meta().join("clock.json"), Moment::now());
+        let (path, now) = (self.settings.layout.meta().join("clock.json"), Moment::now());
         let before = checkpoint::load::<Moment>(&path).ok().flatten();
         let leap_ms = before.map_or(0, |before| now.leap_since(&before));
         if leap_ms != 0 {
             let hours = leap_ms / 3_600_000;
             warn!("the clock jumped by {hours} h, or the node was off; sandboxes keep their ages");
-            gc::shift(&self.layout, leap_ms, SystemTime::now());
+            gc::shift(&self.settings.layout, leap_ms, SystemTime::now());
         }
         if let Err(error) = checkpoint::save_volatile(&path, &now) {
             warn!("a clock jump may go unnoticed: {error}");
@@ -153,15 +162,23 @@ mod tests {
     #[test]
     fn the_kept_sandboxes_postpone_the_next_scan() {
         let state = tempfile::tempdir().unwrap();
-        let config = Config { state_dir: state.path().into(), ..Config::default() };
-        let mut collector = SandboxCollector::new(&config);
+        let layout = Layout::new(state.path());
+        let mut collector = SandboxCollector::new(CollectorSettings {
+            layout: layout.clone(),
+            delay: Duration::from_secs(7 * 86_400),
+            headroom_percent: 10,
+            fetcher_cache_bytes: 0,
+            floor_bytes: None,
+            lends_only: false,
+            cache_bounds: headroom_agent_core::cache::Bounds { images_bytes: 0, packages_bytes: 0 },
+        });
         let retention = Retention {
-            scratch: collector.delay,
-            results: collector.delay,
+            scratch: collector.settings.delay,
+            results: collector.settings.delay,
             is_below_floor: false,
             lends_only: false,
         };
-        let sandbox = |task: u32| config.layout().runs("A1", "F1", &task.to_string()).join("c1");
+        let sandbox = |task: u32| layout.runs("A1", "F1", &task.to_string()).join("c1");
         (0..20).for_each(|task| fs::create_dir_all(sandbox(task)).unwrap());
         let start = Instant::now();
         collector.scan_if_due(retention, start);

@@ -4,7 +4,7 @@
 //! directories until the agent has no stack left. This goes one level down at most, and moves deeper
 //! directories up.
 
-use crate::cgroup::in_idle_io_class;
+use crate::sys::priority::in_idle_io_class;
 use nix::{
     NixPath,
     dir::Dir,

@@ -10,11 +10,13 @@ use super::{
 };
 use crate::{
     meter::{self, Metered, Workload},
-    runtime::containers::{
-        Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
+    runtime::{
+        containers::{
+            Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared,
+            docker::Network,
+        },
+        supervisor::TaskUser,
     },
-    runtime::supervisor::TaskUser,
-    sys::full_disk,
     tasks::{
         executors::{ExecutorSession, TOKEN_VARIABLE, decode},
         gpus::{self, GpuRequest},
@@ -23,6 +25,7 @@ use crate::{
 };
 use headroom_agent_core::{
     failure::FailureCause,
+    full_disk,
     status_update::StatusUpdate,
     task::{Place, Task},
     tasks::Input,

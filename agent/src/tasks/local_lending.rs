@@ -10,7 +10,6 @@ use crate::{
     cgroup::Class,
     meter,
     runtime::containers::{BELOW_FLOOR, batch},
-    sys::clock::unix_ms,
 };
 use headroom_agent_core::{
     local_lending::{LocalLending, Restriction, Stop},
@@ -18,7 +17,10 @@ use headroom_agent_core::{
     task::Task,
     tasks::{End, Input},
 };
-use headroom_server::lending_report::counter::{Phase, Reading, Subject};
+use headroom_server::{
+    clock::unix_ms,
+    lending_report::counter::{Phase, Reading, Subject},
+};
 use headroom_types::{
     task_status::{Eviction, Reason},
     time::millis,

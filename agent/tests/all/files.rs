@@ -171,7 +171,7 @@ fn the_node_is_sampled() {
     let mut node = NodeFiles::open(&mut reader);
     let first = node.sample(&mut reader);
     println!("{first:?} {:?}", node.absences());
-    assert!(NodeFiles::ticks_per_second().is_some_and(|ticks| ticks >= 100));
+    assert!(headroom_agent::sys::clock::ticks_per_second().is_some_and(|ticks| ticks >= 100));
     let memory = first.memory.expect("memory");
     assert!(memory.available_bytes <= memory.total_bytes && memory.total_bytes > 0);
     assert!(wait(|| {

@@ -9,6 +9,7 @@ pub mod disk_space;
 pub mod exit;
 pub mod failure;
 pub mod forecast;
+pub mod full_disk;
 pub mod glob;
 pub mod guard;
 pub mod latecomers;

@@ -10,9 +10,11 @@ use crate::{
     },
     runtime::{containers::docker::credentials, supervisor::NOBODY},
     sandbox::fetcher::image::Login,
-    sys::full_disk,
 };
-use headroom_agent_core::failure::{FailureCause, StartFailure};
+use headroom_agent_core::{
+    failure::{FailureCause, StartFailure},
+    full_disk,
+};
 use headroom_client::Allocators;
 use headroom_proto::v1 as wire;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 /// The node's counters at the last read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeSample {
-    /// CPU time since boot, in ticks ([`NodeFiles::ticks_per_second`]).
+    /// CPU time since boot, in ticks ([`crate::sys::clock::ticks_per_second`]).
     pub cpu: Option<CpuTimes>,
     pub memory: Option<MemInfo>,
 }
@@ -114,12 +114,6 @@ impl NodeFiles {
     /// The unavailable counters, with the reasons.
     pub fn absences(&self) -> &[Absence] {
         &self.absences
-    }
-
-    /// The unit of [`CpuTimes`]: ticks per second.
-    pub fn ticks_per_second() -> Option<u64> {
-        let ticks = nix::unistd::sysconf(nix::unistd::SysconfVar::CLK_TCK).ok().flatten()?;
-        u64::try_from(ticks).ok()
     }
 }
 

@@ -12,7 +12,7 @@ use headroom_agent_core::disk_space::{MIN_FREE_BYTES, Space, cleanup_level, kube
 use nix::sys::{statfs, statvfs::statvfs};
 
 use super::ContainerError;
-use crate::{config::Config, sys::descriptors};
+use crate::runtime::descriptors;
 
 /// Minimum number of free inodes for a launch. A container needs about ten.
 pub const MIN_FREE_INODES: u64 = 128;
@@ -39,12 +39,6 @@ pub(super) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
     Ok(())
 }
 
-impl Config {
-    pub(crate) fn disk_floor_bytes(&self) -> Option<u64> {
-        self.lent_disk_floor_mib.map(|mib| mib.saturating_mul(1 << 20))
-    }
-}
-
 /// Whether further results may stay on the disk. Those that no store has are never deleted early, so they must
 /// leave the node its floor. One that `lends_only` would run nothing at all there, so it stops before.
 #[must_use]
@@ -69,20 +63,20 @@ pub(crate) struct Floors {
 }
 
 impl Floors {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(
+        state_dir: PathBuf,
+        floor_bytes: Option<u64>,
+        writable: Vec<PathBuf>,
+    ) -> Self {
         let writable_paths = Arc::new(OnceLock::new());
         let found = Arc::clone(&writable_paths);
-        let all = config.writable_paths.clone();
-        if !all.is_empty() {
+        if !writable.is_empty() {
             // Even the question whether a file system is remote can hang.
-            let find = move || found.set(all.into_iter().filter(|it| !is_remote(it)).collect());
+            let find =
+                move || found.set(writable.into_iter().filter(|it| !is_remote(it)).collect());
             let _ = thread::Builder::new().name("headroom-floors".into()).spawn(find);
         }
-        Self {
-            state_dir: config.state_dir.clone(),
-            floor_bytes: config.disk_floor_bytes(),
-            writable_paths,
-        }
+        Self { state_dir, floor_bytes, writable_paths }
     }
 
     pub(crate) fn is_any_undercut(&self) -> bool {

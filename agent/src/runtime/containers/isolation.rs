@@ -3,15 +3,15 @@
 mod grants;
 pub mod local_proof;
 mod scope;
+mod settings;
 mod system_files;
 
 use grants::DirectoryGrants;
 pub(crate) use scope::{Launcher, Scope};
+pub use settings::{IsolationMode, IsolationSettings};
 
 use super::{ContainerSpec, Layout, batch::container_of};
-use crate::{
-    cgroup::Class, config::Config, runtime::supervisor::TaskUser, sys::mount_api::can_isolate,
-};
+use crate::{cgroup::Class, runtime::supervisor::TaskUser};
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
 use headroom_server::{
     isolation_hint::{PRIVATE_DIRS, Visibility},
@@ -20,7 +20,6 @@ use headroom_server::{
 use nix::unistd::{Uid, User};
 use serde::{Deserialize, Serialize};
 use std::{
-    io,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -136,16 +135,17 @@ pub(crate) struct IsolationPolicy {
 }
 
 impl IsolationPolicy {
-    pub(crate) fn new(config: &Config) -> Self {
-        if config.isolates() {
-            config.path_problems().iter().for_each(|problem| warn!("{problem}"));
+    pub(crate) fn new(settings: &IsolationSettings) -> Self {
+        let scope = Scope::of(settings.isolation, settings.lend_only);
+        if scope != Scope::Nobody {
+            settings.path_problems().iter().for_each(|problem| warn!("{problem}"));
         }
         Self {
-            scope: Scope::of(config),
-            isolation: config.isolation_of_tasks(),
-            grants: DirectoryGrants::new(config),
-            state_dir: config.state_dir.clone(),
-            has_remote_allocator: config.has_remote_allocator,
+            scope,
+            isolation: settings.isolation_of_tasks(),
+            grants: DirectoryGrants::new(settings),
+            state_dir: settings.state_dir.clone(),
+            has_remote_allocator: settings.has_remote_allocator,
             is_enforceable: true,
         }
     }
@@ -251,78 +251,6 @@ impl IsolationPolicy {
     }
 }
 
-impl Config {
-    /// A sentence for each of `hidden_paths`, `readable_paths` and `writable_paths` that this process cannot find.
-    #[must_use]
-    pub fn path_problems(&self) -> Vec<String> {
-        let problem = |path: &PathBuf| {
-            let effect = match std::fs::metadata(path).err()?.kind() {
-                io::ErrorKind::NotFound => "does not exist; tasks start without it".to_owned(),
-                kind => format!(
-                    "cannot be checked ({kind}); it applies only to tasks whose users can reach it"
-                ),
-            };
-            Some(format!(
-                "hidden_paths, readable_paths, writable_paths: {} {effect}",
-                path.display()
-            ))
-        };
-        let all = self.hidden_paths.iter().chain(&self.readable_paths).chain(&self.writable_paths);
-        all.filter_map(problem).collect()
-    }
-
-    fn isolation_of_tasks(&self) -> Isolation {
-        let always = ALWAYS_HIDDEN.iter().map(PathBuf::from);
-        let readable = self.readable_paths.iter().chain(&self.task_ca_file);
-        Isolation {
-            hidden_paths: always.chain(self.hidden_paths.iter().cloned()).collect(),
-            writable_paths: self.writable_paths.clone(),
-            readable_paths: Some(readable.cloned().collect()),
-            denies_huge_pages: !self.lent_huge_pages,
-            avoids_crash_handler: !self.lent_core_dumps,
-            allows_debugger: !self.is_strict(),
-            ..Isolation::default()
-        }
-    }
-
-    /// Whether the file is in a place that isolated tasks see.
-    #[must_use]
-    pub fn shows_to_tasks(&self, path: &Path) -> bool {
-        let mut isolation = self.isolation_of_tasks();
-        isolation.hidden_paths.push(self.state_dir.clone());
-        shows(isolation, path)
-    }
-
-    /// Why this node runs no images without Docker. `None`: it does.
-    pub(crate) fn image_refusal(&self) -> Option<&'static str> {
-        if self.image_cache_mib == 0 {
-            Some("this node runs no images (image_cache_mib in its agent's settings)")
-        } else if !Uid::effective().is_root() || !can_isolate() {
-            Some("this node runs no images: that needs Linux 5.12, and an agent that runs as root")
-        } else {
-            None
-        }
-    }
-
-    /// Whether this node isolates any lent tasks.
-    #[must_use]
-    pub const fn isolates(&self) -> bool {
-        !matches!(Scope::of(self), Scope::Nobody)
-    }
-
-    /// Whether it also isolates those of its own users and of the operator.
-    #[must_use]
-    pub const fn isolates_everybody(&self) -> bool {
-        matches!(Scope::of(self), Scope::Everybody | Scope::Strict)
-    }
-
-    /// Whether the node lends only while it can isolate, because its lent tasks come from other machines.
-    #[must_use]
-    pub const fn lends_only_with_isolation(&self) -> bool {
-        self.is_strict() || self.isolates() && self.has_remote_allocator
-    }
-}
-
 fn shows(mut isolation: Isolation, path: &Path) -> bool {
     system_files::hide_others(&mut isolation);
     isolation.hidden_paths.extend(PRIVATE_DIRS.map(PathBuf::from));
@@ -358,7 +286,7 @@ mod tests {
     use crate::runtime::containers::{docker::DockerSpec, spec::tests::spec};
 
     fn isolation(settings: &str, mut spec: ContainerSpec) -> Option<Isolation> {
-        let policy = IsolationPolicy::new(&toml::from_str(settings).expect("settings"));
+        let policy = IsolationPolicy::new(&IsolationSettings::from_toml(settings));
         policy.apply(&mut spec, Launcher::Confined);
         assert!(spec.isolation.is_none() || spec.no_new_privs);
         spec.isolation
@@ -391,7 +319,7 @@ mod tests {
     #[test]
     fn a_running_task_is_preempted_for_a_setting_and_not_for_a_default() {
         let is_preempted = |settings: &str, isolation: &Isolation| {
-            let policy = IsolationPolicy::new(&toml::from_str(settings).expect("settings"));
+            let policy = IsolationPolicy::new(&IsolationSettings::from_toml(settings));
             policy.is_stricter_than(&ContainerSpec { isolation: Some(isolation.clone()), ..lent() })
         };
         let listed = isolation("readable_paths = ['/var']", lent()).expect("isolation");

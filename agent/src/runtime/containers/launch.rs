@@ -21,8 +21,11 @@ use crate::{
     cgroup::{CgroupError, Class, ContainerCgroup, SwapPolicy, Tree},
     runtime::recovery::{Recovery, recover},
 };
-use crate::{runtime::outputs::Rotation, sandbox::fetcher::Fetch, sys::descriptors};
 use crate::{runtime::write_ahead::WriteAhead, state::checkpoint};
+use crate::{
+    runtime::{descriptors, outputs::Rotation},
+    sandbox::fetcher::Fetch,
+};
 
 /// Mode of the directories above a sandbox: everybody can pass them, but not list them.
 pub(super) const PASSABLE: u32 = 0o711;

@@ -3,7 +3,7 @@
 use super::{Container, ContainerError, ContainerSpec, Containerizer};
 use crate::{
     cgroup::{Class, ContainerCgroup, Tree},
-    config::Config,
+    runtime::containers::isolation::Scope,
     runtime::network::{NetworkFilter, NetworkPolicy, TaskOwner},
     sys::mount_api::can_isolate,
 };
@@ -23,15 +23,11 @@ pub(crate) struct LazyNetworkFilter {
 
 impl LazyNetworkFilter {
     /// `None`: the node isolates no tasks.
-    pub(crate) fn new(config: &Config, tree: Option<&Tree>) -> Option<Self> {
-        config.isolates().then(|| Self {
-            policy: NetworkPolicy {
-                allowed_host_ports: config.allowed_host_ports.clone(),
-                allowed_networks: config.allowed_networks.clone(),
-                denied_networks: config.denied_networks.clone(),
-            },
+    pub(crate) fn new(scope: Scope, policy: NetworkPolicy, tree: Option<&Tree>) -> Option<Self> {
+        (scope != Scope::Nobody).then(|| Self {
+            policy,
             tree: tree.cloned(),
-            covers_images: config.isolates_everybody(),
+            covers_images: scope.covers_everybody(),
             loaded: Arc::default(),
         })
     }

@@ -14,11 +14,11 @@ use super::{
     times::TimeWriter,
 };
 use crate::{
-    cgroup::in_idle_io_class,
     runtime::containers::{Layout, SupervisorSpec, batch::shares_container},
     state::checkpoint,
-    sys::clock::unix_ms,
+    sys::priority::in_idle_io_class,
 };
+use headroom_server::clock::unix_ms;
 use nix::{
     fcntl::{OFlag, open},
     sys::stat::Mode,

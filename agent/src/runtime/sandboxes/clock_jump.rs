@@ -19,7 +19,11 @@ pub(super) struct Moment {
 impl Moment {
     pub(super) fn now() -> Self {
         let up_ms = clock::now().as_nanos() / 1_000_000;
-        Self { unix_ms: clock::unix_ms(), up_ms, boot_id: boot_id().unwrap_or_default() }
+        Self {
+            unix_ms: headroom_server::clock::unix_ms(),
+            up_ms,
+            boot_id: boot_id().unwrap_or_default(),
+        }
     }
 
     /// By how many milliseconds the wall clock has leapt since `earlier`; negative if back. The time for

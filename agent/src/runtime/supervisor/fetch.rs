@@ -8,8 +8,7 @@ use crate::runtime::containers::{ContainerSpec, Layout, SupervisorSpec, batch::c
 use crate::runtime::inputs;
 use crate::sandbox::archive::Selection;
 use crate::sandbox::fetcher::{self, Uri};
-use crate::sys::full_disk;
-use headroom_agent_core::failure::StartFailure;
+use headroom_agent_core::{failure::StartFailure, full_disk};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::fd::BorrowedFd;

@@ -8,7 +8,8 @@ use std::{
     path::Path,
 };
 
-use crate::{measure::files::NodeFiles, sys::memory::page_bytes};
+use crate::sys::clock::ticks_per_second;
+use crate::sys::memory::page_bytes;
 
 const MAX_PROCESSES: usize = 10_000;
 const MAX_COMMAND_BYTES: u64 = 200;
@@ -61,8 +62,7 @@ fn describe(pid: i32) -> Option<TaskProcess> {
     let mut process = TaskProcess {
         pid: *headroom_server::children::pids_of(pid).last()?,
         command: String::from_utf8_lossy(&command).replace('\0', " ").trim_end().to_owned(),
-        cpu_seconds: (number(USER_TICKS)? + number(SYSTEM_TICKS)?)
-            / NodeFiles::ticks_per_second()? as f64,
+        cpu_seconds: (number(USER_TICKS)? + number(SYSTEM_TICKS)?) / ticks_per_second()? as f64,
         memory_mib: number(RESIDENT_PAGES)? * page_bytes() as f64 / MIB,
         ..TaskProcess::default()
     };

@@ -8,7 +8,7 @@ mod inputs;
 mod requirements;
 
 use crate::runtime::containers::Layout;
-use headroom_server::isolation_hint::follow_program;
+use headroom_server::{clock::unix_ms, isolation_hint::follow_program};
 use headroom_types::time::Time;
 use std::fs::{self, File};
 use std::io::{Read, Write as _};
@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use headroom_agent_core::{
     exit::{Exit, Outcome, ProcessUsage},
     failure::{FailureCause, StartFailure},
+    full_disk,
     termination::{EndCause, Ending},
 };
 use nix::fcntl::OFlag;
@@ -49,8 +50,7 @@ use crate::runtime::containers::{
 };
 use crate::runtime::outputs::Outputs;
 use crate::sandbox::spare::Spare;
-use crate::sys::clock::{now, unix_ms};
-use crate::sys::full_disk;
+use crate::sys::clock::now;
 
 /// Additional time for killing remaining processes before the supervisor gives up.
 const FINAL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,9 +1,10 @@
 //! Unpacking, into the sandbox and never out of it.
 
 use super::{FetchError, Uri, budget::Budget, safe_create};
-use crate::{sandbox::archive::Unpacker, sys::full_disk};
+use crate::sandbox::archive::Unpacker;
 use bzip2::read::MultiBzDecoder;
 use flate2::read::MultiGzDecoder;
+use headroom_agent_core::full_disk;
 use lzma_rust2::XzReader;
 use std::{
     collections::BTreeSet,

@@ -5,14 +5,17 @@
 
 use super::finished::Finished;
 use crate::{
-    cgroup::{ContainerCgroup, enter_idle_io_class},
+    cgroup::ContainerCgroup,
     config::Config,
-    runtime::caches::eviction::{self, InUse},
-    runtime::containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
+    runtime::{
+        caches::eviction::{self, InUse},
+        containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
+    },
     sandbox::{
         removal::remove_tree,
         usage::{UNMEASURABLE, Usage, writable_layer},
     },
+    sys::priority::enter_idle_io_class,
     tasks::Message,
 };
 use headroom_agent_core::{

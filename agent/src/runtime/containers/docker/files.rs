@@ -33,7 +33,7 @@ fn archive(files: &[DockerFile]) -> io::Result<Vec<u8>> {
         header.set_mode(file.mode);
         header.set_uid(file.uid.into());
         header.set_gid(file.gid.into());
-        header.set_mtime(crate::sys::clock::unix_ms() / 1_000);
+        header.set_mtime(headroom_server::clock::unix_ms() / 1_000);
         archive.append_data(&mut header, file.path.trim_start_matches('/'), &file.content[..])?;
     }
     archive.into_inner()

@@ -15,6 +15,7 @@ use headroom_agent_core::{
     termination::{EndCause, Ending},
 };
 use headroom_client::exit_code::{NO_PROGRAM, NOT_EXECUTABLE};
+use headroom_server::clock::unix_ms;
 use nix::sys::signal::Signal;
 use nix::sys::signalfd::SignalFd;
 use tokio::io::unix::AsyncFd;
@@ -32,7 +33,7 @@ use crate::runtime::supervisor::{
     Aborts, Fence, KILL_FILE, LEFTOVER_TIMEOUT, Members, TemporaryInputs, output_check,
     requested_grace, write_exit,
 };
-use crate::sys::clock::{now, unix_ms, until};
+use crate::sys::clock::{now, until};
 use crate::sys::file::watch_readable;
 
 /// Time that Docker has to report how a container ended. After that, the kernel's report counts.

@@ -3,7 +3,8 @@
 //! The launcher proves that with a file in the directory (`directory_probe`), and gets a grant: a keyed hash of user
 //! and path. The job carries it, so the node stores only its key. Deleting the key revokes all grants.
 
-use crate::config::Config;
+use super::settings::{IsolationMode, IsolationSettings};
+use crate::runtime::containers::Layout;
 use headroom_tls::{Fingerprint, Key, KeyError};
 use nix::unistd::Uid;
 use std::{
@@ -28,18 +29,19 @@ pub(crate) struct DirectoryGrants {
 }
 
 impl DirectoryGrants {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(settings: &IsolationSettings) -> Self {
+        let is_strict = settings.isolation == IsolationMode::Strict;
         let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
-        let shares_homes = config.share_homes.unwrap_or(!config.is_strict());
-        let everything = (config.is_strict() && !shares_homes).then_some("/");
+        let shares_homes = settings.share_homes.unwrap_or(!is_strict);
+        let everything = (is_strict && !shares_homes).then_some("/");
         let own: Vec<_> = OF_THE_NODE.into_iter().chain(everything).map(PathBuf::from).collect();
-        let closed = own.iter().chain(&config.hidden_paths).chain([&config.state_dir]);
+        let closed = own.iter().chain(&settings.hidden_paths).chain([&settings.state_dir]);
         Self {
-            key_file: Arc::new(Mutex::new(config.layout().meta().join(KEY_FILE))),
-            state_dir: real(&config.state_dir),
+            key_file: Arc::new(Mutex::new(Layout::new(&settings.state_dir).meta().join(KEY_FILE))),
+            state_dir: real(&settings.state_dir),
             closed: closed.map(real).collect(),
             shares_homes,
-            writable: config.writable_paths.iter().map(real).collect(),
+            writable: settings.writable_paths.iter().map(real).collect(),
         }
     }
 
@@ -98,7 +100,7 @@ mod tests {
         let node = |state: &Path, settings: &str| {
             std::fs::create_dir_all(state.join("meta")).expect("a directory");
             let settings = format!("state_dir = {state:?}\n{settings}");
-            DirectoryGrants::new(&toml::from_str(&settings).expect("settings"))
+            DirectoryGrants::new(&IsolationSettings::from_toml(&settings))
         };
         let (own, uid, dir) =
             (node(here.path(), ""), Uid::from_raw(1_000), Path::new("/home/ann/study"));

@@ -1,6 +1,6 @@
 //! Whose lent tasks a node isolates (docs/concepts/isolation.md).
 
-use crate::config::{Config, IsolationMode};
+use super::settings::IsolationMode;
 
 /// Who has launched a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,13 +34,18 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
-    pub(crate) const fn of(config: &Config) -> Self {
-        match config.isolation {
+    pub(crate) const fn of(mode: IsolationMode, lends_only: bool) -> Self {
+        match mode {
             IsolationMode::Off => Self::Nobody,
-            IsolationMode::Auto if !config.lend_only => Self::OtherPeople,
+            IsolationMode::Auto if !lends_only => Self::OtherPeople,
             IsolationMode::Auto | IsolationMode::On => Self::Everybody,
             IsolationMode::Strict => Self::Strict,
         }
+    }
+
+    /// Whether the tasks of local users and of the operator are isolated too.
+    pub(crate) const fn covers_everybody(self) -> bool {
+        matches!(self, Self::Everybody | Self::Strict)
     }
 
     pub(super) fn includes(self, launcher: Launcher, has_remote_allocator: bool) -> bool {
@@ -56,6 +61,7 @@ impl Scope {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::containers::IsolationSettings;
 
     #[test]
     fn other_people_are_isolated_unless_isolation_is_off() {
@@ -73,7 +79,8 @@ mod tests {
             ("isolation = 'on'", [true, true, true, true, false]),
             ("isolation = 'strict'", [true; 5]),
         ] {
-            let scope = Scope::of(&toml::from_str(settings).expect("settings"));
+            let parsed = IsolationSettings::from_toml(settings);
+            let scope = Scope::of(parsed.isolation, parsed.lend_only);
             let found = launchers.map(|(launcher, is_remote)| scope.includes(launcher, is_remote));
             assert_eq!(found, isolated, "{settings}");
         }

@@ -19,10 +19,10 @@ use crate::{
             KILL_FILE, STARTING_FILE, confinement::Confinement, pipes::Pipes, processes::reap,
         },
     },
-    sys::clock::unix_ms,
 };
 use headroom_agent_core::exit::{Exit, Outcome};
 use headroom_proto::jobs::BATCH_TIME;
+use headroom_server::clock::unix_ms;
 use std::{
     fs::{self, File},
     io,

@@ -1,7 +1,6 @@
 //! Why an image cannot be pulled. The caller adds its name.
 
-use crate::sys::full_disk;
-use headroom_agent_core::failure::FailureCause;
+use headroom_agent_core::{failure::FailureCause, full_disk};
 use std::{io, path::PathBuf, time::Duration};
 use thiserror::Error;
 

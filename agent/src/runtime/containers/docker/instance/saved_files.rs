@@ -19,7 +19,7 @@ use bollard::query_parameters::{
     CommitContainerOptions, CreateContainerOptions, CreateImageOptions, ListImagesOptions,
     RemoveImageOptions,
 };
-use headroom_server::store::sha256;
+use headroom_server::{clock::unix_ms, store::sha256};
 use tokio::task::spawn_blocking;
 use tokio_stream::StreamExt as _;
 
@@ -30,7 +30,6 @@ use crate::runtime::containers::docker::pull::Image;
 use crate::runtime::containers::docker::{Daemon, DockerError};
 use crate::runtime::containers::{ContainerSpec, Layout};
 use crate::runtime::supervisor::KILL_FILE;
-use crate::sys::clock::unix_ms;
 
 const REPOSITORY: &str = "headroom-saved-files";
 /// Of a container whose files are to be saved: the tag of their image.

@@ -1,10 +1,10 @@
 //! Recognises the errors of a full disk.
 
-use headroom_agent_core::failure::FailureCause;
+use crate::failure::FailureCause;
 use std::{error::Error, io, iter::successors};
 
 /// `NoSpace`, if a full disk or quota is among the sources of this error.
-pub(crate) fn cause(error: &(dyn Error + 'static)) -> Option<FailureCause> {
+pub fn cause(error: &(dyn Error + 'static)) -> Option<FailureCause> {
     let sources = successors(Some(error), |&error| error.source());
     let mut kinds = sources.filter_map(|error| error.downcast_ref().map(io::Error::kind));
     let is_full = |kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
