@@ -10,19 +10,17 @@ pub use access::NodeAccess;
 pub use joined::JoinSettings;
 pub use lent_work::PortRange;
 
-use crate::{
-    cgroup::SwapPolicy,
-    measure::probe::DEFAULT_SLOTS,
-    runtime::{
-        containers::{IsolationMode, Layout, docker},
-        network::Subnet,
-        outputs::Rotation,
-    },
-    sandbox::fetcher::{Fetch, Proxies},
-};
 use clap::{Args, ValueEnum};
 use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
+use headroom_cgroups::SwapPolicy;
 use headroom_client::discovery::{Allocators, settings_error};
+use headroom_fetcher::{Fetch, Proxies};
+use headroom_measure::probe::DEFAULT_SLOTS;
+use headroom_runtime::{
+    containers::{IsolationMode, Layout, docker},
+    network::Subnet,
+    outputs::Rotation,
+};
 use headroom_server::log::Log;
 use headroom_types::reservation::Parts;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -269,7 +267,7 @@ impl Default for Config {
             allocator: None,
             listen: None,
             state_dir: "/var/lib/headroom/agent".into(),
-            cgroup_parent: crate::cgroup::DEFAULT_PARENT.into(),
+            cgroup_parent: headroom_cgroups::DEFAULT_PARENT.into(),
             hostname: None,
             cpus: None,
             memory_mib: None,

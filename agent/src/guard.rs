@@ -14,18 +14,16 @@ pub mod ports;
 mod report;
 mod state_file;
 
-use crate::{
-    cgroup::{Group, Slice, Tree},
-    config::{Config, Switch},
-    measure::probe::{AccountId, Probe},
-    sys::clock::now,
-};
+use crate::config::{Config, Switch};
 use cache::CacheGuard;
 use ceilings::Ceilings;
 use cores::CoreGuard;
 use disk::DiskLimits;
 use dying_cgroups::DyingCgroups;
 use headroom_agent_core::guard::{ActiveLimit, Protection};
+use headroom_cgroups::{Group, Slice, Tree};
+use headroom_linux::clock::now;
+use headroom_measure::probe::{AccountId, Probe};
 use headroom_proto::v1 as wire;
 use headroom_types::time::Time;
 use network::NetworkGuard;

@@ -28,11 +28,6 @@ use crate::{
         registration::Registration,
     },
     meter,
-    runtime::{
-        containers::{Layout, docker, time_file::since_boot},
-        peers,
-    },
-    state::identity::IdentityFile,
     tasks::{self, gpus, order_journal::OrderJournal},
 };
 use connection::keep_alive;
@@ -41,6 +36,7 @@ use headroom_agent_core::{
     owner_ports,
     tasks::Input,
 };
+use headroom_agent_state::identity::IdentityFile;
 use headroom_client::discovery::root_cause;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES, MAX_OWNER_PORT_RANGES,
@@ -48,6 +44,10 @@ use headroom_proto::{
         self as wire, agent_link_client::AgentLinkClient, agent_message::Message as Up,
         allocator_message::Message as Down,
     },
+};
+use headroom_runtime::{
+    containers::{Layout, docker, time_file::since_boot},
+    peers,
 };
 use headroom_types::{ports::LENT_PORTS, time::millis};
 use prost::Message as _;

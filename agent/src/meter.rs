@@ -29,15 +29,8 @@ pub use metered::{Metered, Workload};
 pub use time_use::Timelines;
 
 use crate::{
-    cgroup::{Class, Tree},
     config::{Config, FileReader, Switch},
     guard::Guard,
-    measure::{
-        files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
-        probe::Probe,
-    },
-    runtime::containers::Floors,
-    sys::clock::now,
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
@@ -46,7 +39,14 @@ use headroom_agent_core::{
     reclaim::{Policy, Reclaimer, cpu_lists::CpuLists},
     usage::Sample,
 };
+use headroom_cgroups::{Class, Tree};
+use headroom_linux::clock::now;
+use headroom_measure::{
+    files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
+    probe::Probe,
+};
 use headroom_proto::v1 as wire;
+use headroom_runtime::containers::Floors;
 use headroom_types::{
     report::{GpuUsage, Usage},
     resources::Amounts,
@@ -161,7 +161,7 @@ impl Meter {
         let usage_by_class = [Class::Guaranteed, Class::Revocable].map(usage);
         let lent_give_way = tree.as_ref().is_some_and(|tree| demote_lent(tree, config.reclaim));
         Self {
-            hides_usage: tree.is_none() && crate::measure::node::is_enclosed(),
+            hides_usage: tree.is_none() && crate::node::is_enclosed(),
             guard: Guard::new(config, tree.as_ref(), &mut probe),
             memory_low: memory_low::above(tree.as_ref()),
             observation: Observation::new(tree.as_ref(), config),
@@ -179,9 +179,8 @@ impl Meter {
             system: Usage::default(),
             cpu_watch: CpuWatch::default(),
             node_before: None,
-            capacity_cpus_milli: (crate::measure::node::cpus() * 1_000.0) as u64,
-            total: Amounts::from_units(crate::measure::node::total(config).amounts())
-                .unwrap_or_default(),
+            capacity_cpus_milli: (crate::node::cpus() * 1_000.0) as u64,
+            total: Amounts::from_units(crate::node::total(config).amounts()).unwrap_or_default(),
             reclaimer: Reclaimer::new(Policy::default()),
             cpu_lists: CpuLists::default(),
             killer: LentKiller::default(),

@@ -13,13 +13,11 @@
 mod documents;
 mod layout;
 
-use crate::{
-    runtime::{
-        containers::{ContainerError, Layout},
-        sandboxes::gc::{all_sandboxes, dirs},
-        supervisor::{SPEC_FILE, SupervisorHandle},
-    },
-    state::checkpoint::{self, CheckpointError},
+use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_runtime::{
+    containers::{ContainerError, Layout},
+    sandboxes::gc::{all_sandboxes, dirs},
+    supervisor::{SPEC_FILE, SupervisorHandle},
 };
 use serde_json::Value;
 use std::{

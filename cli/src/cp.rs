@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Read};
 use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
-use headroom_agent::sandbox::archive::{Listing, RESULT_PREFIX, Selection, Unpacker, move_tree};
-use headroom_agent::sandbox::removal::remove_tree;
+use headroom_archive::{Listing, RESULT_PREFIX, Selection, Unpacker, move_tree};
+use headroom_linux::removal::remove_tree;
 use headroom_proto::v1::{exec_input::Input, exec_start::Action};
 use tokio::task::spawn_blocking;
 

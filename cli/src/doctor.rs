@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use headroom_agent::cgroup::{Hierarchy, ping_systemd, uses_slices};
 use headroom_agent::config::{Config, Flags};
-use headroom_agent::runtime::containers::docker::{self, DockerError};
+use headroom_cgroups::{Hierarchy, ping_systemd, uses_slices};
+use headroom_runtime::containers::docker::{self, DockerError};
 use headroom_server::callers::identify_listener;
 use headroom_types::report::NO_CGROUPS;
 use nix::unistd::geteuid;
@@ -221,7 +221,7 @@ fn kernel(release: &str) -> Finding {
 }
 
 fn event_loop() -> Finding {
-    let checked = headroom_agent::sys::poller::check_io_uring();
+    let checked = headroom_linux::poller::check_io_uring();
     let found = match &checked {
         Ok(()) => "the agent waits for timers and pressure events in one ring".to_owned(),
         Err(error) => format!("the kernel refuses it: {error}"),

@@ -15,7 +15,7 @@ use headroom_agent::daemon::{
     status,
     teardown::{self, TeardownError},
 };
-use headroom_agent::sandbox::removal::remove_tree;
+use headroom_linux::removal::remove_tree;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 use serde_json::json;
@@ -222,7 +222,7 @@ fn has_exited(process: Pid) -> bool {
 
 /// What is mounted there is not Headroom's to delete.
 fn check_mounts(state: &Path) -> Result<(), DownError> {
-    let mounts = headroom_agent::cgroup::all_mount_points().map_err(at(Path::new("/proc")))?;
+    let mounts = headroom_cgroups::all_mount_points().map_err(at(Path::new("/proc")))?;
     let dirs = Vec::from_iter(daemon_dirs(state).flat_map(|dir| dir.canonicalize()));
     let is_inside = |mount: &PathBuf| dirs.iter().any(|dir| mount.starts_with(dir) && mount != dir);
     mounts.into_iter().find(is_inside).map_or(Ok(()), |mount| Err(DownError::Mounted(mount)))

@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal as _, Read as _};
 use std::path::Path;
 
 use clap::Args;
-use headroom_agent::cgroup::{CgroupError, DEFAULT_PARENT, Hierarchy};
 use headroom_agent::config::{Config, Flags, JoinSettings};
 use headroom_agent::daemon::DaemonError;
 use headroom_agent::daemon::boxed;
 use headroom_agent::link::membership::make_directory;
-use headroom_agent::measure::node::hostname;
+use headroom_agent::node::hostname;
 use headroom_allocator::log;
+use headroom_cgroups::{CgroupError, DEFAULT_PARENT, Hierarchy};
 use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
 use headroom_server::ownership::keep_owner;
@@ -95,7 +95,7 @@ async fn join_node(
     }
     let directory = make_directory(&config)
         .map_err(|source| Failure::Io { action: "cannot create the agent's directory", source })?;
-    let (agent_id, instance) = headroom_agent::state::identity::known(&directory);
+    let (agent_id, instance) = headroom_agent_state::identity::known(&directory);
     let hostname = hostname(&config);
     let request = v1::JoinRequest { secret: String::new(), hostname, agent_id, instance };
     let key = keep_owner(&directory, || Membership::key(&directory));

@@ -97,9 +97,9 @@ use clap::Parser;
 use headroom_agent::{
     daemon::init,
     link::{puller, store_relay, uploader},
-    runtime::supervisor,
 };
 use headroom_client::Allocators;
+use headroom_runtime::supervisor;
 use nix::sys::{signal::Signal, stat};
 
 use crate::commands::Command;

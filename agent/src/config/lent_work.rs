@@ -1,12 +1,10 @@
 //! The settings that keep the work of others within bounds on this node.
 
 use super::{Config, ConfigError, access::NodeAccess};
-use crate::{
-    config::names::MAX_ATTRIBUTES,
-    runtime::{containers::IsolationMode, network::MAX_POLICY_ENTRIES},
-};
+use crate::config::names::MAX_ATTRIBUTES;
 use headroom_agent_core::lending_hours::Hours;
 use headroom_client::discovery::Allocators;
+use headroom_runtime::{containers::IsolationMode, network::MAX_POLICY_ENTRIES};
 use headroom_types::allowed_users::PREFIX;
 use jiff::tz::TimeZone;
 use serde::Deserialize;

@@ -1,14 +1,12 @@
 //! The parts of the agent's settings that the runtime needs, as the runtime's own types.
 
 use super::Config;
-use crate::{
-    cgroup::Tree,
-    runtime::{
-        containers::{Floors, IsolationSettings, LazyNetworkFilter, Scope},
-        network::NetworkPolicy,
-        sandboxes::CollectorSettings,
-    },
-    sys::mount_api::can_isolate,
+use headroom_cgroups::Tree;
+use headroom_linux::mount_api::can_isolate;
+use headroom_runtime::{
+    containers::{Floors, IsolationSettings, LazyNetworkFilter, Scope},
+    network::NetworkPolicy,
+    sandboxes::CollectorSettings,
 };
 use nix::unistd::Uid;
 use std::time::Duration;

@@ -3,15 +3,15 @@
 
 use super::node_report::{NodeReport, ReportError};
 use crate::{
-    cgroup::Tree,
     guard::ports::PortGuard,
     link::registration::Registration,
     meter,
-    sys::unix_socket,
     tasks::{self, owners_kill},
 };
 use headroom_agent_core::{owner_ports::Port, tasks::Input};
+use headroom_cgroups::Tree;
 use headroom_client::Allocators;
+use headroom_linux::unix_socket;
 use headroom_proto::{MAX_LINK_MESSAGE_BYTES, v1 as wire};
 use nix::unistd::geteuid;
 use prost::Message as _;

@@ -3,11 +3,13 @@
 //! It works without an allocator and survives restarts. Who may write to the directory may use it. A file that is not
 //! understood means off.
 
-use crate::{meter, runtime::containers::Layout, sys::file::watch_readable, tasks};
+use crate::{meter, tasks};
 use headroom_agent_core::{
     lending_hours::Hours,
     local_lending::{LocalLending, Switch},
 };
+use headroom_linux::file::watch_readable;
+use headroom_runtime::containers::Layout;
 use jiff::{Timestamp, tz::TimeZone};
 use nix::{
     errno::Errno,

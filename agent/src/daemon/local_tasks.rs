@@ -1,15 +1,13 @@
 //! The tasks that run on this node, by their state files. That needs neither an agent nor an allocator.
 
-use crate::{
-    cgroup::Class,
-    runtime::{
-        containers::{Layout, SupervisorSpec, age_of},
-        supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
-    },
-    state::checkpoint::{self, CheckpointError},
-    tasks::order,
-};
+use crate::tasks::order;
 use headroom_agent_core::{order::StoredOrder, status_update::Kill};
+use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_cgroups::Class;
+use headroom_runtime::{
+    containers::{Layout, SupervisorSpec, age_of},
+    supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
+};
 use std::{
     fs, io,
     path::{Path, PathBuf},

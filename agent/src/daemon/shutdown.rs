@@ -5,12 +5,12 @@
 //! all mounts, and the allocator hears of their ends at once.
 
 use crate::{
-    cgroup::Class,
     meter,
-    runtime::containers::Layout,
     tasks::{self, TaskView},
 };
 use headroom_agent_core::tasks::Input;
+use headroom_cgroups::Class;
+use headroom_runtime::containers::Layout;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     process::Command,

@@ -1,6 +1,6 @@
 //! Lets every user of the node ask the running agent what it protects, without a credential of the cluster.
 
-use crate::sys::unix_socket;
+use headroom_linux::unix_socket;
 use headroom_proto::v1 as wire;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use prost::Message as _;

@@ -4,15 +4,6 @@
 mod lent_group;
 
 use super::gap::Gap;
-use crate::{
-    cgroup::{CacheUsage, Slice},
-    measure::{files::memory_info, probe::Probe},
-    sys::{
-        clock::now,
-        memory,
-        parse::{MemInfo, value_of},
-    },
-};
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     cache::{
@@ -20,6 +11,13 @@ use headroom_agent_core::guard::{
         numa::{NumaNode, crowded_node},
     },
 };
+use headroom_cgroups::{CacheUsage, Slice};
+use headroom_linux::{
+    clock::now,
+    memory,
+    parse::{MemInfo, value_of},
+};
+use headroom_measure::{files::memory_info, probe::Probe};
 use headroom_types::time::Time;
 use lent_group::LentGroup;
 use std::{fs::File, os::unix::fs::FileExt as _, time::Duration};
@@ -63,7 +61,7 @@ impl CacheGuard {
         open_gap.record("lent tasks can evict the owners' files", outcome);
         let page_bytes = memory::page_bytes();
         let capacity = memory_info().filter(|_| !groups.is_empty()).map(|memory| Capacity {
-            cpus_milli: (crate::measure::node::cpus() * 1e3) as u64,
+            cpus_milli: (crate::node::cpus() * 1e3) as u64,
             memory_bytes: memory.total_bytes,
             high_watermark_bytes: memory::high_watermark_bytes(),
         });

@@ -1,7 +1,9 @@
 //! Applies the settings `lent_max_cpus` and `lent_swap_mib` to the lent parents. They hold with any protection.
 
 use super::gap::Gap;
-use crate::{cgroup::Slice, config::Config, sys::memory::has_swap};
+use crate::config::Config;
+use headroom_cgroups::Slice;
+use headroom_linux::memory::has_swap;
 
 pub(super) struct Ceilings {
     parents: Vec<Slice>,

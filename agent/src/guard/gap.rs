@@ -1,6 +1,6 @@
 //! The errors of a mechanism that still hold, for `headroom doctor` and `headroom why`.
 
-use crate::sys::mutex::lock;
+use headroom_linux::mutex::lock;
 use std::{
     collections::BTreeMap,
     fmt::Display,

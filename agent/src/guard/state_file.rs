@@ -3,8 +3,8 @@
 //! The file is not synced. If a power cut loses it, the guard learns again.
 
 use super::gap::Gap;
-use crate::state::checkpoint::{load_or_set_aside, save_volatile};
 use headroom_agent_core::guard::{cache::SavedCache, disk::SavedDisk};
+use headroom_agent_state::checkpoint::{load_or_set_aside, save_volatile};
 use headroom_types::time::Time;
 use serde::{Deserialize, Serialize};
 use std::{

@@ -5,7 +5,6 @@ use super::{
     response,
     sandbox::{SandboxError, SandboxPath},
 };
-use crate::runtime::containers::Layout;
 use axum::{
     Router,
     body::Body,
@@ -18,6 +17,7 @@ use headroom_authorization::Principal;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };
+use headroom_runtime::containers::Layout;
 use headroom_server::file::read_at;
 use nix::sys::stat::FileStat;
 use serde::{Deserialize, Serialize};

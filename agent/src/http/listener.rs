@@ -1,6 +1,6 @@
 //! The HTTP server's socket, and the address under which others reach it.
 
-use crate::state::checkpoint;
+use headroom_agent_state::checkpoint;
 use headroom_server::{route::own_ip_towards, task_access::open_to_tasks};
 use std::{
     io,

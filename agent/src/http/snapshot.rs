@@ -6,8 +6,9 @@ use super::{
     response::{Jsonp, unready},
     sources::Sources,
 };
-use crate::{cgroup::Class, link::registration::Registration, tasks::View};
+use crate::{link::registration::Registration, tasks::View};
 use axum::{Router, extract::State, response::Response, routing::any};
+use headroom_cgroups::Class;
 use headroom_proto::v1 as wire;
 use headroom_server::clock::since_1970;
 use nix::sys::sysinfo::sysinfo;
@@ -75,7 +76,7 @@ fn tasks(metrics: &mut Metrics, view: &View) {
 }
 
 fn node(metrics: &mut Metrics) {
-    metrics.insert("system/cpus_total".into(), crate::measure::node::cpus());
+    metrics.insert("system/cpus_total".into(), crate::node::cpus());
     let Ok(info) = sysinfo() else { return };
     metrics.insert("system/mem_total_bytes".into(), info.ram_total() as f64);
     metrics.insert("system/mem_free_bytes".into(), info.ram_unused() as f64);

@@ -3,11 +3,11 @@
 use crate::{
     config::Config,
     link::registration::Registration,
-    runtime::containers::Layout,
     tasks::{self, View},
 };
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
+use headroom_runtime::containers::Layout;
 use headroom_server::clock::since_1970;
 use std::{
     net::SocketAddr,

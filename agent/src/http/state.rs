@@ -6,11 +6,7 @@ use super::{
     sources::Sources,
     status::MESOS_VERSION,
 };
-use crate::{
-    cgroup::Class,
-    runtime::containers::Command,
-    tasks::{TaskView, View},
-};
+use crate::tasks::{TaskView, View};
 use axum::{
     Router,
     extract::{Extension, State},
@@ -18,6 +14,7 @@ use axum::{
     routing::any,
 };
 use headroom_authorization::Principal;
+use headroom_cgroups::Class;
 use headroom_proto::{
     mesos::{
         json::MesosJson,
@@ -25,6 +22,7 @@ use headroom_proto::{
     },
     v1 as wire,
 };
+use headroom_runtime::containers::Command;
 use headroom_server::users;
 use prost::Message as _;
 use serde_json::{Map, Value, json};

@@ -5,13 +5,13 @@ use super::{
     response::{Jsonp, unready},
     sources::Sources,
 };
-use crate::sys::clock::ticks_per_second;
-use crate::{
-    cgroup::{Controller, Group, GroupDir},
-    sys::parse::{cpu_stat, number, value_of},
-    tasks::{TaskView, View},
-};
+use crate::tasks::{TaskView, View};
 use axum::{Router, extract::State, response::Response, routing::any};
+use headroom_cgroups::{Controller, Group, GroupDir};
+use headroom_linux::{
+    clock::ticks_per_second,
+    parse::{cpu_stat, number, value_of},
+};
 use headroom_server::clock::since_1970;
 use headroom_types::resources::MIB;
 use serde::Serialize;

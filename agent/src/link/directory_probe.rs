@@ -1,16 +1,14 @@
 //! Answers whether this node sees the directory that a client works in, and whether its tasks can work there.
 
 use super::directory_identity;
-use crate::{
-    config::NodeAccess,
-    runtime::{
-        containers::{IsolationPolicy, Launcher},
-        supervisor::{TaskUser, boot_id},
-    },
-};
+use crate::config::NodeAccess;
 use headroom_proto::{
     jobs::MARKER_PREFIX,
     v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory},
+};
+use headroom_runtime::{
+    containers::{IsolationPolicy, Launcher},
+    supervisor::{TaskUser, boot_id},
 };
 use headroom_server::isolation_hint::advice_for_path;
 use nix::{

@@ -3,26 +3,24 @@
 
 mod parts;
 
-use crate::runtime::inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket};
-use crate::{
-    link::{
-        connection::{allocators, connect},
-        freezes,
-        pulls::Pulls,
-    },
-    runtime::{
-        containers::{Layout, SupervisorSpec},
-        supervisor::SPEC_FILE,
-    },
-    state::checkpoint,
-    sys::priority::in_idle_io_class,
+use crate::link::{
+    connection::{allocators, connect},
+    freezes,
+    pulls::Pulls,
 };
 use headroom_agent_core::{
     disk_space::MIN_FREE_BYTES,
     failure::{FailureCause, StartFailure},
     full_disk,
 };
+use headroom_agent_state::checkpoint;
 use headroom_client::discovery::Allocators;
+use headroom_linux::priority::in_idle_io_class;
+use headroom_runtime::{
+    containers::{Layout, SupervisorSpec},
+    inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket},
+    supervisor::SPEC_FILE,
+};
 use headroom_server::{
     store::{ObjectId, STALL_TIMEOUT, StoreError},
     transfer::{Content, with_fallback},

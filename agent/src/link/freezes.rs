@@ -11,14 +11,12 @@
 //! | both die | the next agent |
 //! | the task is killed or preempted | whoever kills it, without waiting |
 
-use crate::{
-    cgroup::{Class, ContainerCgroup, FreezeReason, Hierarchy, Tree},
-    runtime::{
-        containers::{Layout, SupervisorSpec},
-        inputs::with_socket,
-        supervisor::{KILL_FILE, SPEC_FILE},
-    },
-    state::checkpoint,
+use headroom_agent_state::checkpoint;
+use headroom_cgroups::{Class, ContainerCgroup, FreezeReason, Hierarchy, Tree};
+use headroom_runtime::{
+    containers::{Layout, SupervisorSpec},
+    inputs::with_socket,
+    supervisor::{KILL_FILE, SPEC_FILE},
 };
 use std::{
     io::{self, Read as _, Write as _},

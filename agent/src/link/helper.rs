@@ -1,11 +1,9 @@
 //! Uploaders, pullers and relays are processes, so that each can be in a cgroup where the guard limits it like a task. A
 //! helper reads one line of JSON from standard input, and exits when the agent closes that pipe.
 
-use crate::{
-    cgroup::{Class, ContainerCgroup, Tree, enter_lowest_priority},
-    meter::{self, Metered, Workload},
-    runtime::network::NetworkFilter,
-};
+use crate::meter::{self, Metered, Workload};
+use headroom_cgroups::{Class, ContainerCgroup, Tree, enter_lowest_priority};
+use headroom_runtime::network::NetworkFilter;
 use headroom_types::resources::Amounts;
 use nix::sys::signal::{Signal, raise};
 use serde::{Serialize, de::DeserializeOwned};

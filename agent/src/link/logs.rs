@@ -3,20 +3,18 @@
 //! Offsets in an output count from the first byte that the task wrote. A reader that asks for what rotation has
 //! dropped goes on at the oldest byte that is left.
 
-use crate::{
-    link::exec_session,
-    runtime::{
-        containers::{
-            Layout,
-            batch::{container_of, shares_container},
-            signal::{SignalError, signal_main},
-        },
-        outputs::{Cuts, STREAMS, TimeReader, numbered},
-        supervisor::EXIT_FILE,
-    },
-    sys::safe_path,
-};
+use crate::link::exec_session;
+use headroom_linux::safe_path;
 use headroom_proto::v1 as wire;
+use headroom_runtime::{
+    containers::{
+        Layout,
+        batch::{container_of, shares_container},
+        signal::{SignalError, signal_main},
+    },
+    outputs::{Cuts, STREAMS, TimeReader, numbered},
+    supervisor::EXIT_FILE,
+};
 use headroom_server::timestamps::stamp;
 use headroom_types::names::name_error;
 use nix::{

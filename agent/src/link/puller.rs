@@ -1,18 +1,16 @@
 //! The helper that talks to registries and unpacks images. It gives up its privileges before it reads a byte of either.
 
-use crate::{
-    link::helper,
-    runtime::supervisor::{TaskUser, confine_helper},
-    sandbox::fetcher::{
-        Fetch,
-        image::{
-            self, Archive, ImageError, Login, Progress, Registry, Source,
-            store::{Store, StoredImage},
-        },
+use crate::link::helper;
+use headroom_agent_core::{disk_space::Space, failure::StartFailure};
+use headroom_fetcher::{
+    Fetch,
+    image::{
+        self, Archive, ImageError, Login, Progress, Registry, Source,
+        store::{Store, StoredImage},
     },
 };
-use headroom_agent_core::{disk_space::Space, failure::StartFailure};
 use headroom_proto::images::sha256_in;
+use headroom_runtime::supervisor::{TaskUser, confine_helper};
 use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 use std::{

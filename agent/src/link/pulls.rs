@@ -13,16 +13,6 @@ use crate::{
         helper::Helpers,
         puller::{Failure, Order, Origin, Target, Work},
     },
-    runtime::{
-        caches::{
-            self, HeldImage,
-            eviction::{self, InUse},
-        },
-        containers::{ContainerSpec, ImageSpec, Layout, free_and_floor},
-        supervisor::TaskUser,
-    },
-    sandbox::fetcher::Fetch,
-    sys::mutex::lock,
 };
 use await_image::Stored;
 use headroom_agent_core::{
@@ -30,10 +20,20 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
 };
 use headroom_client::Allocators;
+use headroom_fetcher::Fetch;
+use headroom_linux::mutex::lock;
 use headroom_proto::{
     images::{MAX_REPORTED_IMAGES, key_of},
     jobs::INPUT_SCHEME,
     v1 as wire,
+};
+use headroom_runtime::{
+    caches::{
+        self, HeldImage,
+        eviction::{self, InUse},
+    },
+    containers::{ContainerSpec, ImageSpec, Layout, free_and_floor},
+    supervisor::TaskUser,
 };
 use process::{StoreAccess, failure_of, temporary};
 use std::{

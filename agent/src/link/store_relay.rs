@@ -1,14 +1,12 @@
 //! The helper that passes the files of images between a puller and the store. It has the node's key, and so parses none
 //! of them.
 
-use crate::{
-    link::{connection, helper},
-    runtime::containers::Layout,
-    sandbox::fetcher::image::store::{Reply, Request},
-    sys::unix_socket::receive_with_descriptor,
-};
+use crate::link::{connection, helper};
 use headroom_client::Allocators;
+use headroom_fetcher::image::store::{Reply, Request};
+use headroom_linux::unix_socket::receive_with_descriptor;
 use headroom_proto::v1::{PutFileRequest, inputs_client::InputsClient};
+use headroom_runtime::containers::Layout;
 use headroom_server::{
     store::{ObjectId, StoreError},
     transfer::{self, Chunks, Content, Sender, with_fallback},

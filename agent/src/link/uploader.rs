@@ -3,14 +3,13 @@
 
 mod checkpoint;
 
-use crate::{
-    link::{connection, freezes, helper, logs},
-    runtime::containers::{Layout, free_and_floor},
-    sandbox::archive::{CopyLimits, Listing, PackError, Selection},
-};
+use crate::link::{connection, freezes, helper, logs};
 use checkpoint::{Checkpoint, RunningTask, Snapshot};
+use headroom_archive::{CopyLimits, Listing, PackError, Selection};
 use headroom_client::Allocators;
+use headroom_linux::log_line;
 use headroom_proto::v1::{self as wire, inputs_client::InputsClient};
+use headroom_runtime::containers::{Layout, free_and_floor};
 use headroom_server::{
     store::{Hasher, ObjectId, StoreError},
     transfer::{self, Chunks, Sender},
@@ -105,7 +104,7 @@ pub fn run() -> ExitCode {
 fn carry_out() -> io::Result<wire::UploadReport> {
     let Order { state_dir, leader, is_alone, floor_bytes, files } = helper::read_order()?;
     let order = wire::UploadFiles::decode(&*files)?;
-    crate::sys::file::ignore_lease_breaks()?;
+    headroom_linux::file::ignore_lease_breaks()?;
     let layout = Layout::new(state_dir);
     helper::exit_with_agent(thaw_tasks(layout.clone(), &order))?;
     let floor_bytes =

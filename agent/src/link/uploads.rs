@@ -1,17 +1,17 @@
 //! Carries out the allocator's orders to upload files. The agent keeps no list of them: an order ends with its stream.
 
 use crate::{
-    cgroup::Class,
     link::{
         helper::{Helper, Helpers},
         logs, uploader,
     },
-    runtime::containers::Layout,
-    sys::priority::in_idle_io_class,
     tasks,
 };
+use headroom_cgroups::Class;
 use headroom_client::Allocators;
+use headroom_linux::priority::in_idle_io_class;
 use headroom_proto::v1::{self as wire, agent_message::Message as Up};
+use headroom_runtime::containers::Layout;
 use prost::Message as _;
 use std::{io, time::Duration};
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};

@@ -1,7 +1,7 @@
 //! The node's CPU time over longer than a step: what owners used, and what the hypervisor gave to others.
 
-use crate::sys::parse::CpuTimes;
 use headroom_agent_core::{forecast::Average, guard::cores::Ticks};
+use headroom_linux::parse::CpuTimes;
 use headroom_types::time::Time;
 use std::{collections::VecDeque, time::Duration};
 

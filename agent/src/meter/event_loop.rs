@@ -1,8 +1,10 @@
 //! The meter's event loop. It sleeps until a message, a step, a check of the pressure or the guard is due.
 
 use super::{Message, Meter, now, pressure_events};
-use crate::{cgroup::Class, config::Switch, sys::poller::Poller};
+use crate::config::Switch;
 use headroom_agent_core::reclaim::MIN_CHECK_INTERVAL;
+use headroom_cgroups::Class;
+use headroom_linux::poller::Poller;
 use headroom_types::time::Time;
 use std::{
     task::{Context, Poll},

@@ -6,14 +6,11 @@
 //! seconds first.
 
 use super::metered::TaskMeter;
-use crate::{
-    cgroup::Class,
-    config::Config,
-    measure::node,
-    state::checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact},
-    sys::clock,
-};
+use crate::{config::Config, node};
 use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
+use headroom_agent_state::checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact};
+use headroom_cgroups::Class;
+use headroom_linux::clock;
 use headroom_types::{forecast::Warmup, report::Usage, resources::Amounts, time::Time};
 use serde::{Deserialize, Serialize};
 use std::{

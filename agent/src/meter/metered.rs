@@ -1,19 +1,17 @@
 //! The tasks that the meter measures, and their latest samples.
 
 use super::memory_low::MemoryLow;
-use crate::{
-    cgroup::{Class, ContainerCgroup},
-    measure::{
-        io_meter::{IoMeter, IoSample},
-        probe::{
-            AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedClass, SchedKey, WaitHistogram,
-        },
-    },
-};
 use headroom_agent_core::{
     forecast::Average,
     timeline::{Counters, Timeline},
     usage::{Rates, Sample, rates},
+};
+use headroom_cgroups::{Class, ContainerCgroup};
+use headroom_measure::{
+    io_meter::{IoMeter, IoSample},
+    probe::{
+        AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedClass, SchedKey, WaitHistogram,
+    },
 };
 use headroom_types::{ids::TaskHandle, report::GpuUsage, resources::Amounts, time::Time};
 use std::time::Duration;

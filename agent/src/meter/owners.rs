@@ -9,14 +9,12 @@ mod names;
 mod owner_meter;
 mod search;
 
-use crate::{
-    cgroup::{Controller, Group, Hierarchy, Tree},
-    config::Config,
-    measure::{
-        files::{Cadence, FileId, Reader, TaskFiles, TaskSampler},
-        probe::{CgroupInodes, IoClass, Probe, SchedClass, SchedKey},
-    },
-    sys::{cpu_list::Cpus, parse::cpu_usage_ns},
+use crate::config::Config;
+use headroom_cgroups::{Controller, Group, Hierarchy, Tree};
+use headroom_linux::{cpu_list::Cpus, parse::cpu_usage_ns};
+use headroom_measure::{
+    files::{Cadence, FileId, Reader, TaskFiles, TaskSampler},
+    probe::{CgroupInodes, IoClass, Probe, SchedClass, SchedKey},
 };
 use headroom_proto::v1 as wire;
 use headroom_types::time::Time;

@@ -1,13 +1,10 @@
 //! Counts the page cache that is in use. The kernel calls all of it available.
 
 use super::Meter;
-use crate::{
-    cgroup::Class,
-    config::Config,
-    measure::node,
-    sys::{memory::cpu_list_bytes, parse::MemInfo},
-};
+use crate::{config::Config, node};
 use headroom_agent_core::usage::milli_mib;
+use headroom_cgroups::Class;
+use headroom_linux::{memory::cpu_list_bytes, parse::MemInfo};
 use headroom_proto::v1 as wire;
 use headroom_types::{report::Usage, time::Time};
 

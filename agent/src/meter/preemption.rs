@@ -10,13 +10,10 @@
 //! | after the reason is stored | reports a preemption, as for any stored kill |
 
 use super::{KillOrder, KillSink};
-use crate::sys::memory::keep_code_in_memory;
-use crate::{
-    cgroup::{Controller, Group},
-    guard::kernel_tables,
-    sys::pidfd,
-};
+use crate::guard::kernel_tables;
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
+use headroom_cgroups::{Controller, Group};
+use headroom_linux::{memory::keep_code_in_memory, pidfd};
 use std::{collections::BTreeMap, path::Path, sync::Once};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;

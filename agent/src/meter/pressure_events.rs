@@ -3,10 +3,8 @@
 //! None of them is needed: without swap, PSI reports memory pressure only when it is late. The timer bounds
 //! the time to notice a shortage (`Reclaimer::next_check`).
 
-use crate::{
-    cgroup::{Controller, Group, Tree},
-    sys::poller::Source,
-};
+use headroom_cgroups::{Controller, Group, Tree};
+use headroom_linux::poller::Source;
 use std::{
     fs::{self, File},
     io::{self, Write as _},
@@ -62,10 +60,8 @@ fn memory_events(group: &Group) -> io::Result<Source> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        cgroup::{Class, Hierarchy},
-        sys::{clock::now, poller::Poller},
-    };
+    use headroom_cgroups::{Class, Hierarchy};
+    use headroom_linux::{clock::now, poller::Poller};
     use std::{process::Command, time::Duration};
 
     /// Whether the source fires while a task in the lent cgroup reads more than its limit, on one CPU with a

@@ -1,13 +1,11 @@
 //! Converts the measurements of a step to a report.
 
 use super::{Meter, metered::TaskMeter};
-use crate::{
-    cgroup::Class,
-    config::Switch,
-    runtime::containers::{BELOW_FLOOR, free_and_floor},
-};
+use crate::config::Switch;
 use headroom_agent_core::usage::Rates;
+use headroom_cgroups::Class;
 use headroom_proto::v1 as wire;
+use headroom_runtime::containers::{BELOW_FLOOR, free_and_floor};
 use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
 use headroom_types::{report::Usage, time::millis};
 
@@ -93,7 +91,7 @@ pub(super) fn node(
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
-        refuses_results: !crate::runtime::containers::can_keep_results(
+        refuses_results: !headroom_runtime::containers::can_keep_results(
             &meter.state_dir,
             meter.disk_floor_bytes,
             meter.lends_only,

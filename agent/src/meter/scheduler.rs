@@ -1,7 +1,8 @@
 //! Whether the kernel's scheduler lets lent tasks yield to all others.
 
 use super::observation;
-use crate::{cgroup::Tree, config::Switch};
+use crate::config::Switch;
+use headroom_cgroups::Tree;
 use std::{fs, path::Path};
 use tracing::{debug, warn};
 

@@ -1,14 +1,12 @@
 //! Documents that had other names or fields.
 
 use super::{dirs, edit};
-use crate::{
-    runtime::{
-        containers::Layout,
-        supervisor::{SPEC_FILE, STARTING_FILE, UPDATES_FILE},
-    },
-    state::checkpoint::{self, CheckpointError},
-};
 use headroom_agent_core::{status_update::StatusUpdate, update_queue::UpdateQueue};
+use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_runtime::{
+    containers::Layout,
+    supervisor::{SPEC_FILE, STARTING_FILE, UPDATES_FILE},
+};
 use serde::Deserialize;
 use serde_json::Value;
 use std::{error::Error, fs, path::Path};

@@ -4,12 +4,10 @@ mod finished;
 mod watcher;
 
 use super::{Message, TaskManager};
-use crate::{
-    cgroup::Class,
-    config::Config,
-    runtime::containers::{ContainerError, batch::Sandboxes, private_dir},
-};
+use crate::config::Config;
 use headroom_agent_core::{exit::Outcome, tasks::End};
+use headroom_cgroups::Class;
+use headroom_runtime::containers::{ContainerError, batch::Sandboxes, private_dir};
 use std::sync::mpsc::Sender;
 use tokio::sync::mpsc::WeakSender;
 use watcher::{Change, Watched};

@@ -4,10 +4,10 @@
 use super::TaskManager;
 use crate::{
     meter,
-    runtime::containers::Container,
     tasks::gpus::{GpuRequest, UsageByProcess},
 };
 use headroom_agent_core::{status_update::Kill, task::Task, tasks::Input};
+use headroom_runtime::containers::Container;
 use headroom_types::{report::GpuUsage, task_status::Reason};
 
 impl TaskManager {
@@ -18,7 +18,7 @@ impl TaskManager {
             if container.spec().gpus.is_empty() {
                 continue;
             }
-            let used = container.gpu_usage(used);
+            let used = gpu_usage(container, used);
             usage.push((task.handle(), used));
             kills.extend(self.kill_over_limit(task, container, used.memory_mib.into()));
         }
@@ -41,14 +41,12 @@ impl TaskManager {
     }
 }
 
-impl Container {
-    /// What all its processes use.
-    fn gpu_usage(&self, used: &UsageByProcess) -> GpuUsage {
-        let processes = self.cgroup().and_then(|cgroup| cgroup.procs().ok());
-        let mut sum = GpuUsage::default();
-        for usage in processes.iter().flatten().filter_map(|process| used.get(process)) {
-            sum += *usage;
-        }
-        sum
+/// Adds up what all processes of the container use.
+fn gpu_usage(container: &Container, used: &UsageByProcess) -> GpuUsage {
+    let processes = container.cgroup().and_then(|cgroup| cgroup.procs().ok());
+    let mut sum = GpuUsage::default();
+    for usage in processes.iter().flatten().filter_map(|process| used.get(process)) {
+        sum += *usage;
     }
+    sum
 }

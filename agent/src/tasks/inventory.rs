@@ -1,9 +1,10 @@
 //! The agent's tasks in its hello.
 
 use super::TaskManager;
-use crate::{runtime::containers::Container, tasks::order};
+use crate::tasks::order;
 use headroom_agent_core::task::Place;
 use headroom_proto::v1::{self as wire, held_task::Kind};
+use headroom_runtime::containers::Container;
 use prost::Message as _;
 
 /// The descriptions and updates of tasks take at most this part of a hello. The tasks after that go

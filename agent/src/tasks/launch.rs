@@ -10,13 +10,6 @@ use super::{
 };
 use crate::{
     meter::{self, Metered, Workload},
-    runtime::{
-        containers::{
-            Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared,
-            docker::Network,
-        },
-        supervisor::TaskUser,
-    },
     tasks::{
         executors::{ExecutorSession, TOKEN_VARIABLE, decode},
         gpus::{self, GpuRequest},
@@ -31,6 +24,12 @@ use headroom_agent_core::{
     tasks::Input,
 };
 use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
+use headroom_runtime::{
+    containers::{
+        Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
+    },
+    supervisor::TaskUser,
+};
 use headroom_types::task_status::{Reason, TaskState};
 use prost::Message as _;
 use std::net::SocketAddr;

@@ -3,20 +3,17 @@
 mod checks;
 mod container;
 
-use crate::{
-    cgroup::Class,
-    config::reserved,
-    runtime::containers::{
-        Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec, Warning,
-    },
-    sandbox::fetcher::Uri,
-    tasks::executors::LENT_ENDING,
-};
+use crate::{config::reserved, tasks::executors::LENT_ENDING};
 use headroom_agent_core::{
     order::StoredOrder,
     task::{Place, Task},
 };
+use headroom_cgroups::Class;
+use headroom_fetcher::Uri;
 use headroom_proto::v1::{self as wire, launch::Kind};
+use headroom_runtime::containers::{
+    Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec, Warning,
+};
 use headroom_types::resources::Amounts;
 use thiserror::Error;
 

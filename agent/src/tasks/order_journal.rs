@@ -7,12 +7,10 @@
 //! Only the process may die: the files are not synced, and those of an earlier boot are removed. A reboot
 //! ends all tasks of the node, and the allocator repeats unconfirmed orders.
 
-use crate::{
-    runtime::{containers::Layout, supervisor::boot_id},
-    state::checkpoint,
-    tasks::message::Message,
-};
+use crate::tasks::message::Message;
+use headroom_agent_state::checkpoint;
 use headroom_proto::v1 as wire;
+use headroom_runtime::{containers::Layout, supervisor::boot_id};
 use prost::Message as _;
 use std::{
     fs, io,

@@ -7,12 +7,7 @@ use super::{
     state_files,
 };
 use crate::{
-    cgroup::Class,
     config::Recover,
-    runtime::{
-        containers::{Container, ContainerError},
-        recovery::{Condition, Recovered},
-    },
     tasks::{
         executors::{ExecutorSession, decode},
         order,
@@ -22,6 +17,11 @@ use headroom_agent_core::{
     status_update::Kill,
     task::{Place, Task},
     tasks::Input,
+};
+use headroom_cgroups::Class;
+use headroom_runtime::{
+    containers::{Container, ContainerError},
+    recovery::{Condition, Recovered},
 };
 use headroom_types::task_status::Reason;
 use std::{collections::BTreeSet, fs};

@@ -1,17 +1,15 @@
 //! The documents of tasks: their updates, why the agent ends them, and those of tasks in executors.
 
-use crate::{
-    runtime::{
-        supervisor::{KILL_REASON_FILE, UPDATES_FILE},
-        write_ahead::WriteAhead,
-    },
-    state::checkpoint::{self, CheckpointError},
-};
 use headroom_agent_core::{
     order::StoredOrder,
     status_update::Kill,
     task::{Place, Task},
     update_queue::UpdateQueue,
+};
+use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_runtime::{
+    supervisor::{KILL_REASON_FILE, UPDATES_FILE},
+    write_ahead::WriteAhead,
 };
 use serde::{Deserialize, Serialize};
 use std::{

@@ -1,13 +1,11 @@
 //! The tasks as the agent's pages show them.
 
 use super::{TaskManager, reports::status_out};
-use crate::{
-    cgroup::{Class, ContainerCgroup},
-    runtime::containers::{Command, Container},
-    tasks::order,
-};
+use crate::tasks::order;
 use headroom_agent_core::task::{Place, Task};
+use headroom_cgroups::{Class, ContainerCgroup};
 use headroom_proto::v1 as wire;
+use headroom_runtime::containers::{Command, Container};
 use headroom_types::task_status::TaskState;
 use std::{
     collections::{BTreeMap, VecDeque},

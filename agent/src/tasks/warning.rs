@@ -1,12 +1,10 @@
 //! The signal that tells a task to write a checkpoint, because it will be stopped soon.
 
 use super::{Message, TaskManager};
-use crate::{
-    meter,
-    runtime::containers::{Container, Monitoring, Warning},
-};
+use crate::meter;
 use headroom_agent_core::status_update::Kill;
 use headroom_proto::v1 as wire;
+use headroom_runtime::containers::{Container, Monitoring, Warning};
 use headroom_types::task_status::Reason;
 use std::{
     fs,

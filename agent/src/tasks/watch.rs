@@ -1,8 +1,8 @@
 //! Watches a container: its start, the results of its checks, its end.
 
 use super::{Message, TaskManager, warning};
-use crate::sys::file::watch_readable;
 use headroom_agent_core::tasks::Input;
+use headroom_linux::file::watch_readable;
 use headroom_types::task_status::TaskState;
 use std::{fs, os::fd::OwnedFd, path::Path, sync::Arc, time::Duration};
 use tokio::{io::unix::AsyncFd, sync::mpsc, time::sleep};

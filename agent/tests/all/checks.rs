@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::support::{Bench, can_run, output, procs, shell, wait, wait_exit};
-use headroom_agent::runtime::containers::{
+use headroom_agent_core::{status_update::Checked, termination::EndCause};
+use headroom_runtime::containers::{
     Check, CheckKind, Command, Container, ContainerSpec, HealthCheck, Monitoring,
 };
-use headroom_agent_core::{status_update::Checked, termination::EndCause};
 use headroom_types::task_status::CheckResult;
 
 fn check_often(kind: CheckKind) -> Check {

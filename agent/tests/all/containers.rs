@@ -3,14 +3,16 @@
 mod isolation;
 mod power_cut;
 use crate::support;
+use headroom_cgroups::{Class, Controller};
+use headroom_runtime::{
+    containers::{Command, Container, ContainerError, ContainerSpec},
+    recovery::Condition,
+    supervisor::SupervisorHandle,
+};
 use headroom_test_support::skip;
 
 use std::time::{Duration, Instant};
 
-use headroom_agent::cgroup::{Class, Controller};
-use headroom_agent::runtime::containers::{Command, Container, ContainerError, ContainerSpec};
-use headroom_agent::runtime::recovery::Condition;
-use headroom_agent::runtime::supervisor::SupervisorHandle;
 use headroom_agent_core::exit::Outcome;
 
 use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
@@ -285,7 +287,7 @@ fn a_launch_that_was_cut_short_leaves_nothing() {
     let earlier = container.dir().with_file_name("of an earlier boot");
     copy(container.dir(), &earlier);
     let spec = std::fs::read_to_string(earlier.join("spec.json")).expect("a description");
-    let boot = headroom_agent::runtime::supervisor::boot_id().expect("a boot");
+    let boot = headroom_runtime::supervisor::boot_id().expect("a boot");
     std::fs::write(earlier.join("spec.json"), spec.replace(&boot, "another")).expect("written");
 
     let found = bench.containers.recover().expect("recover");

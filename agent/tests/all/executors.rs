@@ -12,7 +12,6 @@ use headroom_agent::{
     config::Config,
     http::{self as web, About, Sources, WebListener},
     link::membership::Closed,
-    runtime::supervisor::STARTING_FILE,
     tasks::{
         Message,
         executors::{self, TOKEN_VARIABLE},
@@ -23,6 +22,7 @@ use headroom_proto::{
     mesos::v1 as mesos,
     v1::{Hello, Launch, Mesos, TaskInfo, TaskState, launch::Kind},
 };
+use headroom_runtime::supervisor::STARTING_FILE;
 use prost::Message as _;
 use serde_json::json;
 use std::{

@@ -1,19 +1,18 @@
 //! The file reader and the samples, tested with real cgroup files.
 
-use headroom_test_support::skip;
-use std::path::PathBuf;
-
-use headroom_agent::cgroup::Controller;
-use headroom_agent::measure::files::{
+use headroom_cgroups::Controller;
+use headroom_measure::files::{
     Backend, Cadence, Choice, NodeFiles, ReadFailure, Reader, TaskFiles, TaskSampler,
 };
-use headroom_agent::runtime::containers::ContainerSpec;
+use headroom_runtime::containers::ContainerSpec;
+use headroom_test_support::skip;
+use std::path::PathBuf;
 
 use crate::support::{Bench, can_run, output, shell, wait, wait_exit};
 
 /// The files of an empty container, which do not change.
 fn still_files(bench: &Bench) -> Vec<PathBuf> {
-    let group = bench.tree.container(headroom_agent::cgroup::Class::Guaranteed, "still");
+    let group = bench.tree.container(headroom_cgroups::Class::Guaranteed, "still");
     let group = group.expect("group");
     let mut files = Vec::new();
     for dir in group.distinct_dirs() {
@@ -142,12 +141,12 @@ fn one_batch_reads_running_and_removed_containers() {
         return;
     }
     let bench = Bench::new();
-    let class = headroom_agent::cgroup::Class::Revocable;
+    let class = headroom_cgroups::Class::Revocable;
     for choice in [Choice::Pread, Choice::Uring] {
         let mut reader = Reader::new(choice, &[]);
         let stays = bench.tree.container(class, "stays").expect("group");
         let goes = bench.tree.container(class, "goes").expect("group");
-        let file = |group: &headroom_agent::cgroup::Group| {
+        let file = |group: &headroom_cgroups::Group| {
             group.dir(Controller::Cpu).expect("cpu").path.join("cpu.stat")
         };
         let ids = [&stays, &goes].map(|c| reader.open(&file(c)).expect("open"));
@@ -171,7 +170,7 @@ fn the_node_is_sampled() {
     let mut node = NodeFiles::open(&mut reader);
     let first = node.sample(&mut reader);
     println!("{first:?} {:?}", node.absences());
-    assert!(headroom_agent::sys::clock::ticks_per_second().is_some_and(|ticks| ticks >= 100));
+    assert!(headroom_linux::clock::ticks_per_second().is_some_and(|ticks| ticks >= 100));
     let memory = first.memory.expect("memory");
     assert!(memory.available_bytes <= memory.total_bytes && memory.total_bytes > 0);
     assert!(wait(|| {

@@ -1,18 +1,19 @@
 //! Containers where something is missing: space, cgroups, time.
 
 use crate::support;
+use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_runtime::{
+    containers::{
+        Container, ContainerError, ContainerSpec, Containerizer, Layout, SupervisorCgroup,
+        SupervisorSpec,
+    },
+    supervisor::{KillRequest, Spawner, SupervisorError},
+};
 use headroom_test_support::skip;
 
-use headroom_agent::{runtime::supervisor::SupervisorError, state::checkpoint::CheckpointError};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use headroom_agent::runtime::containers::{
-    Container, ContainerError, ContainerSpec, Containerizer, Layout, SupervisorCgroup,
-    SupervisorSpec,
-};
-use headroom_agent::runtime::supervisor::{KillRequest, Spawner};
-use headroom_agent::state::checkpoint;
 use headroom_agent_core::exit::{Exit, Outcome};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::{Signal, kill};

@@ -2,14 +2,14 @@
 
 use crate::support::{Bench, can_run, output, shell, wait};
 use headroom_agent::{
-    cgroup::Class,
     config::Config,
-    measure::{
-        files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
-        probe::{Probe, ProbeConfig},
-    },
     meter::{Message, Meter, Metered, Outputs},
-    sys::{memory::cpu_list_bytes, poller::Poller},
+};
+use headroom_cgroups::Class;
+use headroom_linux::{memory::cpu_list_bytes, poller::Poller};
+use headroom_measure::{
+    files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
+    probe::{Probe, ProbeConfig},
 };
 use headroom_proto::v1::Report;
 use headroom_test_support::skip;

@@ -4,10 +4,12 @@
 use std::fs;
 
 use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
-use headroom_agent::cgroup::Controller;
-use headroom_agent::runtime::containers::{Command, Container, ContainerSpec, Nesting, Outer};
-use headroom_agent::runtime::recovery::Condition;
 use headroom_agent_core::exit::Outcome;
+use headroom_cgroups::Controller;
+use headroom_runtime::{
+    containers::{Command, Container, ContainerSpec, Nesting, Outer},
+    recovery::Condition,
+};
 
 const MIB: u64 = 1 << 20;
 

@@ -9,9 +9,11 @@ use std::path::Path;
 
 use crate::support::{Bench, can_run, exited, output, shell, wait, wait_exit};
 use headroom_agent::link::logs;
-use headroom_agent::runtime::containers::{ContainerSpec, Layout};
-use headroom_agent::runtime::outputs::Cuts;
 use headroom_proto::v1::ReadFile;
+use headroom_runtime::{
+    containers::{ContainerSpec, Layout},
+    outputs::Cuts,
+};
 
 /// Reads an output to its end as `headroom logs` does: a piece shorter than asked for is the last for now.
 fn read_all(layout: &Layout, task: &str) -> (String, bool) {

@@ -1,16 +1,19 @@
 //! A containerizer on a cgroup tree and state directory of the test's own, removed afterwards.
 
+use headroom_cgroups::{Class, Hierarchy, Tree};
+use headroom_runtime::{
+    containers::{
+        Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring,
+        Nesting,
+    },
+    outputs::Rotation,
+};
 use headroom_test_support::skip;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use headroom_agent::cgroup::{Class, Hierarchy, Tree};
-use headroom_agent::runtime::containers::{
-    Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring, Nesting,
-};
-use headroom_agent::runtime::outputs::Rotation;
 use headroom_agent_core::exit::{Exit, Outcome};
 
 pub(crate) mod agent;

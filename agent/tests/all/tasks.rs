@@ -8,7 +8,8 @@ use crate::support::{
     agent::{Agent, launch},
     can_run, wait,
 };
-use headroom_agent::{cgroup::Class, tasks::Message};
+use headroom_agent::tasks::Message;
+use headroom_cgroups::Class;
 use headroom_proto::v1::{
     DockerVolume, Launch, LaunchGroup, SharedDirectory, TaskInfo, TaskState, launch::Kind,
 };

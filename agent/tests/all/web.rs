@@ -1,13 +1,13 @@
 //! The agent's HTTP server over real sockets.
 
 use crate::http;
+use headroom_runtime::containers::Layout;
 use headroom_test_support::skip;
 
 use crate::http::{Answer, get};
 use headroom_agent::http::{About, Sources, WebListener};
 use headroom_agent::link::membership::Closed;
 use headroom_agent::link::registration::Registration;
-use headroom_agent::runtime::containers::Layout;
 use headroom_agent::{config::Config, http as web};
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1::Hello;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use headroom_agent::cgroup::Hierarchy;
+use headroom_cgroups::Hierarchy;
 
 use super::{BTF, Finding};
 

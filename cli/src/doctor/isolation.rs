@@ -1,11 +1,9 @@
 //! What the kernel lacks for isolating lent tasks, and what the node's settings leave open to them.
 
 use super::Finding;
-use headroom_agent::{
-    config::Config,
-    runtime::supervisor::{
-        LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
-    },
+use headroom_agent::config::Config;
+use headroom_runtime::supervisor::{
+    LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
 };
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};
 

@@ -1,11 +1,11 @@
 //! Whether the agent can count network bytes, pace lent traffic and filter isolated tasks here.
 
 use headroom_agent::{
-    cgroup::{Controller, Hierarchy},
     config::{Config, Switch},
     guard::ports::PortGuard,
-    runtime::network::NetworkFilter,
 };
+use headroom_cgroups::{Controller, Hierarchy};
+use headroom_runtime::network::NetworkFilter;
 use nix::unistd::geteuid;
 
 use super::{Finding, is_from};

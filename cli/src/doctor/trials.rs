@@ -8,12 +8,9 @@ use std::{
     process::Command,
 };
 
-use headroom_agent::{
-    cgroup::{CgroupError, Hierarchy, Mode},
-    measure::probe::{CgroupLayout, Probe, ProbeConfig, SIGNAL_SCHED},
-    runtime::containers::free_for_launch,
-    sandbox::access,
-};
+use headroom_cgroups::{CgroupError, Hierarchy, Mode};
+use headroom_measure::probe::{CgroupLayout, Probe, ProbeConfig, SIGNAL_SCHED};
+use headroom_runtime::{containers::free_for_launch, sandbox::access};
 use nix::unistd::geteuid;
 
 use super::{Finding, nearest_existing};

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use headroom_agent::sandbox::archive::Listing;
+use headroom_archive::Listing;
 
 use super::ignore_rules::{IgnoreRules, is_repository, naming, tracked_despite_rules};
 

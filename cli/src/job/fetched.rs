@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use headroom_agent::sandbox::archive::move_tree;
+use headroom_archive::move_tree;
 use headroom_proto::v1::{JobRecord, TaskAttempt};
 use serde::{Deserialize, Serialize};
 

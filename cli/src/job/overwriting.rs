@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use headroom_agent::sandbox::{archive::make_writable, content};
+use headroom_archive::{content, make_writable};
 use ignore::WalkBuilder;
 
 use crate::output;

@@ -7,9 +7,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use globset::GlobSet;
-use headroom_agent::sandbox::archive::{
-    Selection, Unpacker, make_writable, matches as is_result, move_tree,
-};
+use headroom_archive::{Selection, Unpacker, make_writable, matches as is_result, move_tree};
 use headroom_jobs::rows::{self, is_glob};
 use headroom_proto::v1::{ResultRequest, StoredFile, Uri};
 use headroom_server::{

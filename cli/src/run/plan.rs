@@ -21,7 +21,6 @@ use crate::{
     table,
     user::{current_user, default_user},
 };
-use headroom_agent::runtime::containers::local_proof;
 use headroom_proto::{
     jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},
     v1::{
@@ -29,6 +28,7 @@ use headroom_proto::{
         Resources, SubmitJobRequest, TaskInfo, Uri, Wanted,
     },
 };
+use headroom_runtime::containers::local_proof;
 use std::{
     collections::BTreeMap,
     env,

@@ -1,10 +1,8 @@
 //! Applies the limit on page cache to one lent parent. Lowering it reclaims, which may wait for a disk, so
 //! all writes happen on another thread.
 
-use crate::{
-    cgroup::{CacheLimit, CacheUsage, CgroupError, Group, LimitValue},
-    guard::gap::Gap,
-};
+use crate::guard::gap::Gap;
+use headroom_cgroups::{CacheLimit, CacheUsage, CgroupError, Group, LimitValue};
 use std::{io, sync::Arc};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;

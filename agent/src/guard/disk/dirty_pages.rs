@@ -8,17 +8,15 @@ use super::{
     tasks::{DirtyState, LentTask},
     writeback::{self, Disks},
 };
-use crate::{
-    cgroup::Slice,
-    guard::gap::Gap,
-    sys::{
-        clock::now,
-        cpu_list,
-        memory::{node_dirty_bytes, page_bytes},
-        mutex::lock,
-    },
-};
+use crate::guard::gap::Gap;
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
+use headroom_cgroups::Slice;
+use headroom_linux::{
+    clock::now,
+    cpu_list,
+    memory::{node_dirty_bytes, page_bytes},
+    mutex::lock,
+};
 use headroom_types::time::Time;
 use std::{
     sync::{Arc, Mutex, Weak},

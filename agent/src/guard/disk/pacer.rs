@@ -4,12 +4,10 @@ use super::{
     tasks::{Frozen, LentTask},
     windows::LentCounters,
 };
-use crate::{
-    guard::gap::Gap,
-    measure::probe::{Device, IoTotals},
-    sys::{clock::now, mutex::lock},
-};
+use crate::guard::gap::Gap;
 use headroom_agent_core::guard::disk::{Rate, pace::Pace};
+use headroom_linux::{clock::now, mutex::lock};
+use headroom_measure::probe::{Device, IoTotals};
 use headroom_types::time::Time;
 use std::{
     fs::File,

@@ -1,13 +1,11 @@
 //! The lent tasks as the disk guard sees them: which disks each uses, and who holds it frozen.
 
 use super::windows::amounts;
-use crate::{
-    cgroup::{FreezeReason, Group},
-    guard::gap::Gap,
-    measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe},
-    sys::{clock::now, mutex::lock, parse::value_of},
-};
+use crate::guard::gap::Gap;
 use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate};
+use headroom_cgroups::{FreezeReason, Group};
+use headroom_linux::{clock::now, mutex::lock, parse::value_of};
+use headroom_measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe};
 use headroom_types::time::Time;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -269,7 +267,7 @@ impl LentTasks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cgroup::Hierarchy;
+    use headroom_cgroups::Hierarchy;
     use std::{fs, path::Path};
 
     /// Only the first of the two has a freezer.

@@ -1,11 +1,9 @@
 //! Sets the kernel's throttle of lent tasks, on a thread of its own: the first limit on a disk waits until
 //! its queue is empty (`blk_throtl_init`).
 
-use crate::{
-    cgroup::{IoLimit, Slice},
-    guard::gap::Gap,
-    sys::mutex::lock,
-};
+use crate::guard::gap::Gap;
+use headroom_cgroups::{IoLimit, Slice};
+use headroom_linux::mutex::lock;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,

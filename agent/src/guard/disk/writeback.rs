@@ -8,13 +8,13 @@ use super::{
     pacer::PacedDisk,
     tasks::{DirtyState, Frozen, LentTask},
 };
-use crate::sys::{
+use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
+use headroom_linux::{
     block::{Device, write_range},
     clock::now,
     memory::node_dirty_bytes,
     mutex::lock,
 };
-use headroom_agent_core::guard::disk::{MAX_FREEZE, pace::PIECE_BYTES};
 use headroom_server::clock::since_1970;
 use headroom_types::time::Time;
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, fstatfs};

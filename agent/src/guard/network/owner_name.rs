@@ -1,8 +1,8 @@
 //! Names the owner of a cgroup that a kernel program has seen.
 
-use crate::cgroup::{Controller, Tree};
-use crate::sys::file::open_cgroup;
 use headroom_agent_core::owners::{OwnerKind, is_container_id, owner};
+use headroom_cgroups::{Controller, Tree};
+use headroom_linux::file::open_cgroup;
 use std::{
     fs::{self, File},
     os::fd::AsRawFd as _,

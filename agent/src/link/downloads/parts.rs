@@ -1,7 +1,7 @@
 //! Joins the results of a job's tasks to one tar archive, each below its directory.
 
-use crate::sandbox::archive::append_below;
 use headroom_agent_core::disk_space::MIN_FREE_BYTES;
+use headroom_archive::append_below;
 use headroom_proto::v1::InputPart;
 use headroom_server::{
     store::{CHUNK_BYTES, ObjectId, PartialFile, StoreError, check_space},

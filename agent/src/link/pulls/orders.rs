@@ -4,13 +4,11 @@ use super::{
     Pulls, node_image,
     process::{Done, StoreAccess, temporary},
 };
-use crate::{
-    cgroup::Class,
-    link::puller::{Failure, Work},
-    sys::mutex::lock,
-};
+use crate::link::puller::{Failure, Work};
 use headroom_agent_core::failure::StartFailure;
+use headroom_cgroups::Class;
 use headroom_client::Allocators;
+use headroom_linux::mutex::lock;
 use headroom_proto::v1::{self as wire, agent_message::Message as Up};
 use prost::Message as _;
 use std::{sync::Arc, time::Duration};

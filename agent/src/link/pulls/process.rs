@@ -1,22 +1,20 @@
 //! Runs a puller, with a relay if it needs the store, and reads its reports.
 
 use super::Pulls;
-use crate::{
-    cgroup::Class,
-    link::{
-        helper::Helper,
-        puller::{Failure, Order, Report, Work},
-        store_relay,
-    },
-    runtime::{containers::docker::credentials, supervisor::NOBODY},
-    sandbox::fetcher::image::Login,
+use crate::link::{
+    helper::Helper,
+    puller::{Failure, Order, Report, Work},
+    store_relay,
 };
 use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     full_disk,
 };
+use headroom_cgroups::Class;
 use headroom_client::Allocators;
+use headroom_fetcher::image::Login;
 use headroom_proto::v1 as wire;
+use headroom_runtime::{containers::docker::credentials, supervisor::NOBODY};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use std::io;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};

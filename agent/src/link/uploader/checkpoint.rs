@@ -2,11 +2,9 @@
 //!
 //! It takes all or nothing: a task that resumes without an output would append to an empty one, and succeed.
 
-use crate::{
-    link::freezes::Frozen,
-    runtime::containers::{Layout, is_output},
-    sandbox::archive::{CopyLimits, Listing, PackError, Root, Selection},
-};
+use crate::link::freezes::Frozen;
+use headroom_archive::{CopyLimits, Listing, PackError, Root, Selection};
+use headroom_runtime::containers::{Layout, is_output};
 use std::{
     thread,
     time::{Duration, Instant},

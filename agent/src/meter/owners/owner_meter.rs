@@ -1,14 +1,14 @@
 //! One owner and its latest metrics.
 
 use super::{BUSY_CPUS_MILLI, Lent, names::Names, search::Found};
-use crate::measure::{
-    files::FileSample,
-    io_meter::{IoMeter, IoSample, add_metrics, add_times},
-    probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},
-};
 use headroom_agent_core::{
     owners::OwnerKind,
     usage::{Rates, Sample, milli_mib, rates},
+};
+use headroom_measure::{
+    files::FileSample,
+    io_meter::{IoMeter, IoSample, add_metrics, add_times},
+    probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},
 };
 use headroom_proto::v1 as wire;
 use headroom_types::time::Time;

@@ -1,7 +1,7 @@
 //! Finds the cgroups that others made.
 
-use crate::sys::cpu_list::{self, Cpus};
 use headroom_agent_core::owners::{Owner, owner};
+use headroom_linux::cpu_list::{self, Cpus};
 use std::{
     fs,
     os::unix::fs::{DirEntryExt as _, MetadataExt as _},

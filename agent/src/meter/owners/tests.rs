@@ -1,4 +1,4 @@
-//! Tests with directories in place of cgroups, and with real ones in [`crate::cgroup`].
+//! Tests with directories in place of cgroups, and with real ones in [`headroom_cgroups`].
 
 use super::*;
 use headroom_agent_core::owners::OwnerKind;

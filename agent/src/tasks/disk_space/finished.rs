@@ -1,14 +1,12 @@
 //! Deletes the scratch files of finished lent tasks as soon as the disk nears its floor. What this list misses, as
 //! after a restart of the agent, is left to the periodic collection (`runtime/sandboxes`).
 
-use crate::{
-    runtime::{
-        containers::{Layout, free_and_floor, needs_cleanup},
-        inputs,
-    },
-    sandbox::removal::remove_tree,
-};
 use headroom_agent_core::disk_space::{Space, cleanup_level};
+use headroom_linux::removal::remove_tree;
+use headroom_runtime::{
+    containers::{Layout, free_and_floor, needs_cleanup},
+    inputs,
+};
 use std::{
     collections::VecDeque,
     io::ErrorKind,

@@ -4,26 +4,20 @@
 //! only if they have a request or space is short. It keeps nothing that the next agent would need.
 
 use super::finished::Finished;
-use crate::{
-    cgroup::ContainerCgroup,
-    config::Config,
-    runtime::{
-        caches::eviction::{self, InUse},
-        containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
-    },
-    sandbox::{
-        removal::remove_tree,
-        usage::{UNMEASURABLE, Usage, writable_layer},
-    },
-    sys::priority::enter_idle_io_class,
-    tasks::Message,
-};
+use crate::{config::Config, tasks::Message};
 use headroom_agent_core::{
     disk_space::{
         MIN_POLL_PAUSE, Space, cleanup_level, has_grown, poll_pause, scan_pause, victims,
     },
     failure::FailureCause,
     status_update::Kill,
+};
+use headroom_cgroups::ContainerCgroup;
+use headroom_linux::{priority::enter_idle_io_class, removal::remove_tree};
+use headroom_runtime::{
+    caches::eviction::{self, InUse},
+    containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
+    sandbox::usage::{UNMEASURABLE, Usage, writable_layer},
 };
 use headroom_types::task_status::{Eviction, Reason};
 use std::{

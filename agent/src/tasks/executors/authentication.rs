@@ -4,8 +4,9 @@
 //! send none (pymesos 0.3.15): then the connection must belong to a process of the executor's container.
 
 use super::CallError;
-use crate::{cgroup::ContainerCgroup, tasks::executors::peer::Peer};
+use crate::tasks::executors::peer::Peer;
 use axum::http::{HeaderMap, header};
+use headroom_cgroups::ContainerCgroup;
 use headroom_server::callers::canonical;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,18 +1,16 @@
 //! Lent and isolated containers: all that a task can do elsewhere works in them too.
 
 use crate::support::{Bench, can_run, checked_by, exited, output, procs, shell, wait, wait_exit};
-use headroom_agent::{
-    cgroup::Class,
-    runtime::{
-        containers::{
-            Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec,
-            docker::Volume,
-        },
-        supervisor::landlock_abi,
-    },
-    sandbox::fetcher::Uri,
-};
 use headroom_agent_core::exit::Outcome;
+use headroom_cgroups::Class;
+use headroom_fetcher::Uri;
+use headroom_runtime::{
+    containers::{
+        Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec,
+        docker::Volume,
+    },
+    supervisor::landlock_abi,
+};
 use headroom_test_support::needs;
 use std::{
     fs,

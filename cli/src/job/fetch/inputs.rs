@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 
-use headroom_agent::sandbox::fetcher::{self, Fetch, Uri};
+use headroom_fetcher::{Fetch, Uri};
 use headroom_proto::jobs::INPUT_SCHEME;
 use headroom_proto::v1::{GetJobRequest, JobSelector, ResultRequest};
 use serde_json::json;
@@ -46,8 +46,9 @@ pub(super) async fn fetch(
         files.insert(position, retries.call(|| download(client, &job, uri, &folder)).await?);
     }
     let settings = Fetch { task_bytes: u64::MAX, ..Fetch::default() };
-    let unpacked =
-        tokio::task::block_in_place(|| fetcher::run(&settings, &uris, files, &folder, |_| {}));
+    let unpacked = tokio::task::block_in_place(|| {
+        headroom_fetcher::run(&settings, &uris, files, &folder, |_| {})
+    });
     unpacked.map_err(|error| refusal(format!("{error}; {} is incomplete", folder.display())))?;
     output.either(&json!({ "job": target.job.name, "folder": folder }), || {
         format!("fetched the inputs of {} to {}", target.job.name, folder.display())

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use headroom_agent::sandbox::archive::make_writable;
-use headroom_agent::sandbox::removal::remove_tree;
+use headroom_archive::make_writable;
+use headroom_linux::removal::remove_tree;
 use nix::unistd::gethostname;
 
 /// An empty folder that is younger may be about to get its lock.

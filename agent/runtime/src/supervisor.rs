@@ -1,0 +1,92 @@
+//! A supervisor is a small process for each container. It is the task's parent, so that tasks
+//! survive a restart of the agent.
+//!
+//! This module owns the supervising process (`start`), which is forked by a spawner that the agent
+//! executes once. It also owns the files that the supervisor exchanges with the agent
+//! (`supervisor.json`, `kill.json`, `exit.json`), and the agent's handle.
+//!
+//! The agent creates and removes the cgroups. The supervisor has a single thread and no async
+//! runtime, because it forks. For a Docker container it starts no process, and continues with
+//! `containers/docker` instead.
+
+mod accounts;
+mod check_log;
+mod check_results;
+mod check_run;
+mod checks;
+mod child;
+mod confinement;
+mod core_dumps;
+mod error;
+pub mod exec_helper;
+mod exit;
+mod fence;
+mod fetch;
+mod forward;
+mod handle;
+mod hosts;
+mod hours_end;
+mod identity;
+mod image_mounts;
+mod isolation;
+mod mounts;
+mod orphans;
+pub(crate) mod output_check;
+mod pipes;
+mod plan;
+mod pmi;
+mod process_list;
+mod processes;
+mod signals;
+mod spawner;
+mod start;
+mod subcontainer;
+mod user;
+mod watch;
+
+pub use error::SupervisorError;
+pub use exit::KillRequest;
+pub use handle::SupervisorHandle;
+pub use identity::{Identity, boot_id};
+pub use isolation::{
+    LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
+};
+pub use spawner::{Spawner, is_spawner};
+pub use start::run_spawner;
+
+pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
+pub(crate) use check_results::CheckResults;
+pub(crate) use check_run::{run_check, timeout};
+pub use exit::{keep_room, requested_grace, store_kill, write_exit};
+pub(crate) use fence::Fence;
+pub(crate) use fetch::TemporaryInputs;
+pub(crate) use hours_end::enforce_hours_end;
+pub use isolation::confine_helper;
+pub(crate) use pmi::Aborts;
+pub(crate) use processes::{LEFTOVER_TIMEOUT, Members};
+pub use user::{NOBODY, TaskUser};
+
+/// The container's specification, which the agent writes before it starts the supervisor.
+pub const SPEC_FILE: &str = "spec.json";
+/// The identity of the supervisor.
+pub const SUPERVISOR_FILE: &str = "supervisor.json";
+/// Exists until the task executes its program.
+pub const STARTING_FILE: &str = "starting";
+/// The request to end the task, with its grace period.
+pub const KILL_FILE: &str = "kill.json";
+/// Why the task is killed, for the agent that reports its exit.
+pub const KILL_REASON_FILE: &str = "kill_reason.json";
+/// A task's updates that its framework has not acknowledged.
+pub const UPDATES_FILE: &str = "status_updates.json";
+/// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
+pub const COPIED_FILE: &str = "copied";
+/// The last results of the task's checks, if there are any.
+pub const CHECKS_FILE: &str = "checks.json";
+/// The settings of the task's image, for `headroom exec`.
+const IMAGE_FILE: &str = "image.json";
+/// The same for its Python environment.
+const ENVIRONMENT_FILE: &str = "environment.json";
+/// The end of the container.
+pub const EXIT_FILE: &str = "exit.json";
+/// The supervisor's own log.
+pub const LOG_FILE: &str = "supervisor.log";

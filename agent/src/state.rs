@@ -1,4 +1,0 @@
-//! The files in the state directory that must survive the agent.
-
-pub mod checkpoint;
-pub mod identity;
