@@ -7,22 +7,11 @@
 // These macros panic if the write fails, as it does on a full disk.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-mod access;
-pub mod api;
-pub mod config;
-mod convert;
 pub mod daemon;
-pub mod driver;
-pub mod jobs;
-mod migrate;
-pub mod state;
+pub mod http;
 
-pub use access::listeners::ListenError;
-pub use config::Config;
-pub use convert::Wrong;
 pub use daemon::{
     boxed::{Boxed, serve, start},
     leader::Running,
     serve_error::ServeError,
 };
-pub use headroom_server::log;

@@ -11,7 +11,7 @@ use crate::{
     runtime::start,
     wire::{Agent, Framework, LONG, resources},
 };
-use headroom_allocator::Config;
+use headroom_allocator_service::config::Config;
 use headroom_proto::v1::{
     self, AgentMessage, agent_message::Message as FromAgent, allocator_message::Message as Order,
     event::Event,

@@ -6,11 +6,11 @@ use crate::{
     runtime::start,
     wire::connect,
 };
-use headroom_allocator::state::registry::{Embedded, RegistryError, Store as _};
 use headroom_allocator_core::{
     epoch::Epoch,
     record::{KnownAgent, Record},
 };
+use headroom_allocator_service::state::registry::{Embedded, RegistryError, Store as _};
 use headroom_proto::v1::{SetRoleRequest, operator_client::OperatorClient};
 use headroom_tests::{Daemon, Started, Workspace, ZooKeeper, free_port, program, try_get};
 use headroom_types::ids::{AgentId, number};

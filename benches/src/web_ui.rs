@@ -201,7 +201,7 @@ struct Browser {
 impl Browser {
     /// None: there is no browser, or the page's packages are not installed.
     fn open(url: &str) -> Option<Self> {
-        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../allocator/web");
+        let web = Path::new(env!("CARGO_MANIFEST_DIR")).join("../allocator/web/ui");
         let mut node = Command::new("node");
         node.args(["paint.mjs", url]).current_dir(web).stdin(Stdio::piped());
         let mut node = node.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().ok()?;

@@ -9,11 +9,10 @@ use headroom_agent::daemon::DaemonError;
 use headroom_agent::daemon::boxed;
 use headroom_agent::link::membership::make_directory;
 use headroom_agent::node::hostname;
-use headroom_allocator::log;
 use headroom_cgroups::{CgroupError, DEFAULT_PARENT, Hierarchy};
 use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
-use headroom_server::ownership::keep_owner;
+use headroom_server::{log, ownership::keep_owner};
 use headroom_tls::{Guest, Invitation, Membership, Trust};
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 //! The allocator daemon uses mimalloc, with huge pages for a large cluster (docs/performance.md). Everything else
 //! uses the C library, whose heap is smaller when idle: a node has a supervisor for each task.
 
-use headroom_allocator::driver::on_large_cluster;
+use headroom_allocator_service::driver::on_large_cluster;
 use mimalloc::{
     MiMalloc,
     sys::{mi_any_heap_contains, mi_option_arena_purge_min_size, mi_option_set_default},

@@ -3,7 +3,9 @@
 use std::fmt::Debug;
 
 use clap::Command;
-use headroom_allocator::config::{self as allocator, GrantConfig, RoleConfig, WebhookConfig};
+use headroom_allocator_service::config::{
+    self as allocator, GrantConfig, RoleConfig, WebhookConfig,
+};
 use headroom_test_support::{check_reference, table};
 
 use crate::help;
@@ -81,10 +83,10 @@ fn as_toml(value: &str) -> String {
 #[test]
 fn the_settings_are_documented() {
     let source = concat!(
-        include_str!("../../allocator/src/config.rs"),
-        include_str!("../../allocator/src/config/role.rs"),
-        include_str!("../../allocator/src/config/slurm.rs"),
-        include_str!("../../allocator/src/config/webhook.rs"),
+        include_str!("../../allocator/service/src/config.rs"),
+        include_str!("../../allocator/service/src/config/role.rs"),
+        include_str!("../../allocator/service/src/config/slurm.rs"),
+        include_str!("../../allocator/service/src/config/webhook.rs"),
         include_str!("../../crates/server/src/log.rs"),
     );
     let (allocator, agent) =

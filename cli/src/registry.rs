@@ -5,17 +5,23 @@ mod files;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use headroom_allocator::jobs::backup::{Contents, LiveJob};
-use headroom_allocator::state::registry::access::{ANY_ADDRESS, AccessReport};
-use headroom_allocator::state::registry::transfer::{self, CopyOptions, Place, Summary};
-use headroom_allocator::state::store_claim::StoreClaim;
+use headroom_allocator_service::{
+    jobs::backup::{Contents, LiveJob},
+    state::{
+        registry::{
+            KeyFile,
+            access::{ANY_ADDRESS, AccessReport},
+            transfer::{self, CopyOptions, Place, Summary},
+        },
+        store_claim::StoreClaim,
+    },
+};
 use headroom_client::Allocators;
 use headroom_proto::v1::{AccessState, CopyRegistryRequest, Granted};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::client::{Subject, Translate as _};
-use headroom_allocator::state::registry::KeyFile;
 
 use crate::failure::Failure;
 use crate::members::{Row, rows};

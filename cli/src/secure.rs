@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use headroom_allocator::state::registry::replace_lost_key;
+use headroom_allocator_service::state::registry::replace_lost_key;
 use headroom_proto::v1::{Closing, SecureRequest, SecureResponse, Stranger};
 use serde::Serialize;
 

@@ -7,10 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use headroom_agent::config::{Config as AgentConfig, Flags as AgentFlags, Switch};
 use headroom_agent::daemon::boxed;
-use headroom_allocator::Config;
-use headroom_allocator::config::{Overrides, find_address};
-use headroom_allocator::log::{self, LogFormat};
+use headroom_allocator_service::config::{Config, Overrides, find_address};
 use headroom_client::Allocators;
+use headroom_server::log::{self, LogFormat};
 use nix::unistd::geteuid;
 use serde::Serialize;
 

@@ -1,9 +1,7 @@
 //! The allocator as a future in a box. An `async fn` would be compiled again in each program that calls it.
 
-use crate::{
-    config::Config,
-    daemon::{leader::Running, serve_error::ServeError, server},
-};
+use crate::daemon::{leader::Running, serve_error::ServeError, server};
+use headroom_allocator_service::config::Config;
 use std::pin::Pin;
 
 /// A future in a box.

@@ -1,11 +1,9 @@
 //! The allocator as a program: `headroom allocator`.
 
-use crate::{
-    config::{Config, Overrides},
-    daemon::{boxed::serve, join},
-    log,
-};
+use crate::daemon::{boxed::serve, join};
 use anyhow::Context as _;
+use headroom_allocator_service::config::{Config, Overrides};
+use headroom_server::log;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The command line.

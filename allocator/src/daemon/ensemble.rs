@@ -34,17 +34,17 @@ mod peer_list;
 mod standby;
 mod standby_auth;
 
-use crate::state::candidacy::Candidacy;
-use crate::{
+use crate::daemon::{leader, router::HttpServer, serve_error::ServeError};
+use headroom_allocator_api::{
+    events::{EventLog, Webhooks},
+    store,
+};
+use headroom_allocator_service::{
     access::listeners::Socket,
-    api::{
-        events::{EventLog, Webhooks},
-        store,
-    },
     config::Config,
-    daemon::{leader, router::HttpServer, serve_error::ServeError},
     migrate::MigrationSettings,
     state::{
+        candidacy::Candidacy,
         lease::Lease,
         peers::{Election, Peers},
         registry::{Begun, Ensemble, RegistryError},

@@ -7,7 +7,7 @@
 //! | the answer, or this program before it has stored it | a new line is needed; the first one is used up |
 //! | a second machine, which pastes the same line | it is refused, and changes nothing |
 
-use crate::{
+use headroom_allocator_service::{
     config::{Config, REGISTRY_URL},
     state::registry::{CLUSTER_KEY, MEMBERS_PORT},
 };

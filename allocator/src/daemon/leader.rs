@@ -1,23 +1,30 @@
 //! A leading allocator, from the restored state to its end.
 
 use crate::{
+    daemon::{router::HttpServer, serve_error::ServeError, services},
+    http::Pages,
+};
+use headroom_allocator_api::{
+    agents::Directory,
+    events::{self, EventLog, Publisher, Webhooks},
+    images::Images,
+    jobs::{JobService, later_nodes::LaterNodes},
+    members,
+    operator::{OperatorService, lending_report},
+    store::{FileStore, Opener},
+};
+use headroom_allocator_core::{
+    access::{AccessChange, Closing},
+    command::Command,
+    machine::Machine,
+    record::Record,
+};
+use headroom_allocator_service::{
     access::{
         listeners::Socket,
         rights::{OPEN, Settings},
     },
-    api::{
-        agents::Directory,
-        events::{self, EventLog, Publisher, Webhooks},
-        http::Pages,
-        images::Images,
-        jobs::{JobService, later_nodes::LaterNodes},
-        members,
-        operator::{OperatorService, lending_report},
-        pools::Pools,
-        store::{FileStore, Opener},
-    },
     config::{Config, ConfigError, RoleConfig, weight_milli},
-    daemon::{router::HttpServer, serve_error::ServeError, services},
     driver::{CoreThread, Driver, InitialConfig, InitialValue, metrics::DriverMetrics},
     jobs,
     state::{
@@ -29,13 +36,8 @@ use crate::{
         task_archive,
     },
 };
-use headroom_allocator_core::{
-    access::{AccessChange, Closing},
-    command::Command,
-    machine::Machine,
-    record::Record,
-};
 use headroom_jobs::{context::Now, limits::Limits};
+use headroom_pools::Pools;
 use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log;
 use headroom_types::time::{Time, millis};
@@ -194,7 +196,7 @@ pub(crate) async fn lead(
     jobs.spawn(async { _ = pools.steer().await });
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    jobs.spawn(crate::api::jobs::admission::serve(
+    jobs.spawn(headroom_allocator_api::jobs::admission::serve(
         requests,
         driver.clone(),
         directory.clone(),

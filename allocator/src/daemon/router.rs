@@ -3,9 +3,12 @@
 //!
 //! Nothing is written after the allocator's lease has ended: another one may lead then.
 
-use crate::access::listeners::ListenError;
-use crate::{access::listeners::Socket, daemon::serve_error::ServeError, state::lease::Lease};
+use crate::daemon::serve_error::ServeError;
 use axum::Router;
+use headroom_allocator_service::{
+    access::listeners::{ListenError, Socket},
+    state::lease::Lease,
+};
 use headroom_server::connections::{Connection, Incoming};
 use hyper::service::service_fn;
 use hyper_util::{

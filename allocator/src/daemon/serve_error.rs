@@ -1,10 +1,10 @@
 //! Why the allocator ends.
 
-use crate::{
+use headroom_allocator_core::machine::Refusal;
+use headroom_allocator_service::{
     access::listeners::ListenError, config::ConfigError, driver::CallError,
     state::registry::RegistryError,
 };
-use headroom_allocator_core::machine::Refusal;
 use headroom_client::discovery::{EnsembleUrl, NoSession};
 use std::io;
 use thiserror::Error;

@@ -1,13 +1,13 @@
 //! Starts the allocator: as the only one of its cluster, or as one of several.
 
-use crate::{
+use crate::daemon::{
+    ensemble,
+    leader::{Running, lead},
+    serve_error::ServeError,
+};
+use headroom_allocator_service::{
     access::listeners::Socket,
     config::Config,
-    daemon::{
-        ensemble,
-        leader::{Running, lead},
-        serve_error::ServeError,
-    },
     migrate::MigrationSettings,
     state::{
         lease::Lease,

@@ -1,28 +1,28 @@
 //! All services of a leading allocator, on one port.
 
-use crate::{
+use crate::http;
+use axum::Router;
+use headroom_allocator_api::{
+    agents::{self, Directory},
+    events::api::EventService,
+    frameworks::{self, MAX_CALL_BYTES},
+    jobs::{self as job_api, JobService, MAX_SUBMISSION_BYTES},
+    limits::LimitService,
+    members,
+    operator::{self, MAX_MESSAGE_BYTES},
+    reflection,
+};
+use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
+use headroom_allocator_service::{
     access::{
         listeners::Socket,
         rights::{self, middleware},
-    },
-    api::{
-        agents::{self, Directory},
-        events::api::EventService,
-        frameworks::{self, MAX_CALL_BYTES},
-        http,
-        jobs::{self as job_api, JobService, MAX_SUBMISSION_BYTES},
-        limits::LimitService,
-        members,
-        operator::{self, MAX_MESSAGE_BYTES},
-        pools::Pools,
-        reflection, web_ui,
     },
     config::Config,
     convert::mesos::master::hostname,
     driver::Driver,
 };
-use axum::Router;
-use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
+use headroom_pools::Pools;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
@@ -50,7 +50,7 @@ pub(crate) async fn routes(
 ) -> Routes {
     let JobService { driver, operator, store, directory, .. } = jobs.clone();
     let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
-    let page = web_ui::routes(driver.clone(), directory.clone(), operator.clone(), config);
+    let page = headroom_web::routes(driver.clone(), directory.clone(), operator.clone(), config);
     let events = EventService { driver: driver.clone(), log: pages.events.clone() };
     let grpc = grpc(
         agents::AgentService::new(
@@ -72,7 +72,7 @@ pub(crate) async fn routes(
         .add_service(inputs)
         .add_service(NodeImagesServer::new(jobs.images.clone()))
         .add_service(LimitsServer::new(LimitService { driver: driver.clone() }))
-        .add_service(SecretsServer::new(crate::api::secrets::SecretService {
+        .add_service(SecretsServer::new(headroom_allocator_api::secrets::SecretService {
             driver: driver.clone(),
             socket: Arc::clone(socket),
         }))
@@ -95,10 +95,15 @@ pub(crate) async fn routes(
 fn mesos(config: &Config, driver: &Driver, directory: &Directory, epoch: u32) -> Router {
     let (calls, known) = (driver.clone(), directory.clone());
     let frameworks =
-        crate::api::mesos::scheduler::MesosSchedulerApi::new(calls, known, epoch, hostname());
+        headroom_mesos_api::scheduler::MesosSchedulerApi::new(calls, known, epoch, hostname());
     let (calls, known) = (driver.clone(), directory.clone());
-    let operators =
-        crate::api::mesos::operator::MesosOperatorApi::new(calls, known, epoch, hostname(), config);
+    let operators = headroom_mesos_api::operator::MesosOperatorApi::new(
+        calls,
+        known,
+        epoch,
+        hostname(),
+        config,
+    );
     frameworks.routes().merge(operators.routes())
 }
 

@@ -7,7 +7,7 @@ use crate::support::{
     http::{JSON, ask},
     info, mesos, task,
 };
-use headroom_allocator::Config;
+use headroom_allocator_service::config::Config;
 use headroom_proto::{
     mesos::v1::{master, scheduler},
     v1,

@@ -2,12 +2,9 @@
 //! name the invalid setting.
 
 use clap::Parser;
-use headroom_allocator::{
-    Config,
-    config::{ConfigError, Overrides},
-    log::LogFormat,
-};
 use headroom_allocator_core::lending::LendingMode;
+use headroom_allocator_service::config::{Config, ConfigError, Overrides};
+use headroom_server::log::LogFormat;
 use proptest::prelude::*;
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 

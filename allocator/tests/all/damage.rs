@@ -1,7 +1,7 @@
 //! Damage to the registry's file is refused or reported, never passed over in silence.
 
-use headroom_allocator::state::registry::{Embedded, Store, begin};
 use headroom_allocator_core::record::Record;
+use headroom_allocator_service::state::registry::{Embedded, Store, begin};
 use std::fs;
 
 fn role(name: &str, weight_milli: u64) -> Record {

@@ -1,7 +1,7 @@
 //! The history of tasks, frameworks and agents: names, statuses, times, and ended ones.
 
 use crate::support::{self, Server, config, hello, info, resources, task};
-use headroom_allocator::{Config, config::Completed};
+use headroom_allocator_service::config::{Completed, Config};
 use headroom_proto::v1::{
     self, TaskState, agent_message::Message as FromAgent, allocator_message::Message as Order,
 };

@@ -1,7 +1,7 @@
 //! Jobs: the allocator starts their tasks.
 
 use crate::support::{Agent, Server, config, hello, info, resources, task};
-use headroom_allocator::Config;
+use headroom_allocator_service::config::Config;
 use headroom_proto::v1::{self, TaskState, allocator_message::Message as Order};
 use std::time::Duration;
 use tonic::Code;

@@ -1,7 +1,7 @@
 //! The lending report counts the guard's actions once, and shows each caller only what they may see.
 
 use crate::support::{Agent, Server, config, hello, info, task};
-use headroom_allocator::Config;
+use headroom_allocator_service::config::Config;
 use headroom_proto::v1::{self, agent_message::Message as FromAgent};
 use std::fs;
 use tonic::{Code, Request};

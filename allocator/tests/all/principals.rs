@@ -9,7 +9,7 @@ use crate::{
     },
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use headroom_allocator::{Config, config::GrantConfig};
+use headroom_allocator_service::config::{Config, GrantConfig};
 use headroom_proto::v1;
 use serde_json::{Value, json};
 use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};

@@ -1,7 +1,7 @@
 //! Quota over the wire: limits are enforced, guarantees are kept free, and both survive a restart.
 
 use crate::support::{self, Server, config, hello, info, resources};
-use headroom_allocator::{Config, config::RoleConfig};
+use headroom_allocator_service::config::{Config, RoleConfig};
 use headroom_proto::v1::{self, Limit, SetQuotaRequest};
 use headroom_types::resources::Amounts;
 

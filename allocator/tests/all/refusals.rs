@@ -1,7 +1,7 @@
 //! What is wrong is refused, by name, and hurts nobody else.
 
 use crate::support::{LONG, Server, hello, info, open, resources, task, written};
-use headroom_allocator::api::frameworks::MAX_CALL_BYTES;
+use headroom_allocator_api::frameworks::MAX_CALL_BYTES;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{self, AgentMessage, TaskState, agent_message::Message as FromAgent, event::Event},

@@ -1,13 +1,12 @@
 //! Restarts with a valid, a damaged and an occupied state directory.
 
 use crate::support::{Server, config, held, hello, info, task};
-use headroom_allocator::{
-    Config, ServeError,
-    config::RoleConfig,
-    start,
+use headroom_allocator::{ServeError, start};
+use headroom_allocator_core::epoch::Epoch;
+use headroom_allocator_service::{
+    config::{Config, RoleConfig},
     state::registry::{Embedded, RegistryError, begin},
 };
-use headroom_allocator_core::epoch::Epoch;
 use headroom_proto::v1::{self, TaskState, allocator_message::Message as Told};
 use std::{
     fs,
@@ -200,7 +199,12 @@ async fn an_occupied_port_is_refused_and_uses_up_no_epoch() {
     taken.listen = server.running.address;
     let refused = start(&taken).await.unwrap_err();
     assert!(
-        matches!(refused, ServeError::Listen(headroom_allocator::ListenError::AddressInUse(_))),
+        matches!(
+            refused,
+            ServeError::Listen(
+                headroom_allocator_service::access::listeners::ListenError::AddressInUse(_)
+            )
+        ),
         "{refused}"
     );
     assert!(!other.path().join("registry.redb").exists());

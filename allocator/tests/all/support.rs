@@ -4,7 +4,8 @@ pub(crate) mod cluster;
 pub(crate) mod http;
 pub(crate) mod mesos;
 
-use headroom_allocator::{Config, Running, start};
+use headroom_allocator::{Running, start};
+use headroom_allocator_service::config::Config;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{

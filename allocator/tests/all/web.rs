@@ -1,7 +1,8 @@
 //! gRPC, web pages and metrics share one port.
 
 use crate::support::{Server, get, hello, info, task};
-use headroom_allocator::{ServeError, driver::CallError};
+use headroom_allocator::ServeError;
+use headroom_allocator_service::driver::CallError;
 use headroom_proto::v1::{self, agent_message::Message as FromAgent};
 use tonic::Code;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};

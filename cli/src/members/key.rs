@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use headroom_allocator::state::registry::restore_key;
+use headroom_allocator_service::state::registry::restore_key;
 use headroom_tls::Key;
 
 use crate::failure::Failure;

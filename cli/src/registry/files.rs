@@ -5,9 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use headroom_allocator::jobs::backup::Contents;
-use headroom_allocator::state::registry::backup_folder::others_in_folder_of;
-use headroom_allocator::state::registry::transfer::{self, Place};
+use headroom_allocator_service::{
+    jobs::backup::Contents,
+    state::registry::{
+        backup_folder::others_in_folder_of,
+        transfer::{self, Place},
+    },
+};
 use headroom_proto::v1::{GetInputRequest, inputs_client::InputsClient};
 use headroom_server::ownership::keep_owner;
 use headroom_server::store::{self, MARKER_FILE, ObjectId, StoreError};

@@ -1,7 +1,7 @@
 //! Each task of an array runs once, whichever leader dies.
 
 use crate::{Planted, Violation, agent::BRIEF, descriptions, world::World};
-use headroom_allocator::jobs::records;
+use headroom_allocator_service::jobs::records;
 use headroom_proto::v1::{TaskRecord, TaskState};
 use headroom_types::resources::Amounts;
 use std::{collections::BTreeSet, time::Duration};

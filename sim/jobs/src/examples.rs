@@ -139,7 +139,7 @@ fn the_large_sweeps_of_one_user_push_out_only_their_own_lines() {
     for number in 2..=10 {
         let framework = descriptions::framework(None, vec![descriptions::array(1_000, BRIEF)]);
         let mut submission =
-            headroom_allocator::jobs::submission::of_framework("ann".into(), framework)
+            headroom_allocator_service::jobs::submission::of_framework("ann".into(), framework)
                 .expect("a submission");
         submission.rows = vec!["x".repeat(7_900); 1_000].into();
         submission.is_paused = true;

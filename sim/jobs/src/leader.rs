@@ -3,13 +3,13 @@
 mod planted;
 
 use crate::{Planted, Violation, agent::Agent};
-use headroom_allocator::jobs::{Core, Jobs, submission};
 use headroom_allocator_core::{
     command::Command,
     effect::{AgentOrder, Effect, Fact},
     machine::{Machine, Refusal, Reply, Settings},
     record::Record,
 };
+use headroom_allocator_service::jobs::{Core, Jobs, submission};
 use headroom_authorization::Principal;
 use headroom_jobs::{
     context::Now,

@@ -80,11 +80,11 @@ pub(super) fn web_ui(jobs: u32) -> Result<Vec<Row>> {
         let mut node = Command::new("node");
         node.args(["paint.mjs", &format!("http://{}/{path}", cluster.address()), drawn]);
         let output = node
-            .current_dir(workspace::root().join("allocator/web"))
+            .current_dir(workspace::root().join("allocator/web/ui"))
             .stdin(Stdio::null())
             .output()?;
         let times: Json = serde_json::from_slice(&output.stdout).with_context(|| {
-            format!("run `npm ci` in allocator/web: {}", String::from_utf8_lossy(&output.stderr))
+            format!("run `npm ci` in allocator/web/ui: {}", String::from_utf8_lossy(&output.stderr))
         })?;
         Ok(row(
             format!("{what} in Chromium, ms"),

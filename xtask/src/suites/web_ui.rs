@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::{ignored_tests, install, workspace};
 
 pub(super) fn run() -> Result<()> {
-    let web = workspace::root().join("allocator/web");
+    let web = workspace::root().join("allocator/web/ui");
     for line in [&["ci", "--no-audit", "--no-fund"][..], &["run", "check"]] {
         install::step(Command::new("npm").args(line).current_dir(&web))?;
     }

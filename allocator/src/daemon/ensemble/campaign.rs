@@ -4,14 +4,12 @@ use super::{
     Member, RETRY, Turn,
     key_check::{is_shut_out, wait_for_key},
 };
-use crate::state::candidacy::{Candidacy, Entry};
-use crate::{
-    daemon::serve_error::ServeError,
-    state::{
-        lease::Lease,
-        peers::Election,
-        registry::{Ensemble, OwnKey, RegistryError},
-    },
+use crate::daemon::serve_error::ServeError;
+use headroom_allocator_service::state::{
+    candidacy::{Candidacy, Entry},
+    lease::Lease,
+    peers::Election,
+    registry::{Ensemble, OwnKey, RegistryError},
 };
 use headroom_client::discovery::NoSession;
 use headroom_zookeeper::{

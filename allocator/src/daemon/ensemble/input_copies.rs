@@ -1,7 +1,8 @@
 //! Has a standby copy the input files of whoever leads.
 
 use super::standby_auth::StandbyAuth;
-use crate::{access::listeners::Socket, api::store::standby::follow, state::peers::Peers};
+use headroom_allocator_api::store::standby::follow;
+use headroom_allocator_service::{access::listeners::Socket, state::peers::Peers};
 use headroom_client::discovery::Allocators;
 use std::{convert::Infallible, error::Error, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::sleep;

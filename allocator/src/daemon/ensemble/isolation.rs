@@ -1,6 +1,6 @@
 //! A leader that no agent reaches lets another one lead.
 
-use crate::{
+use headroom_allocator_service::{
     driver::Driver,
     state::{lease::now, peers::Peers},
 };

@@ -2,11 +2,11 @@
 //! would wait for it in vain. It says so at `/healthz`, and goes on by itself once it has the key.
 
 use super::Turn;
-use crate::state::candidacy::Candidacy;
-use crate::{
+use headroom_allocator_service::{
     access::listeners::Socket,
     config::Config,
     state::{
+        candidacy::Candidacy,
         peers::{Election, Peers},
         registry::{OwnKey, RegistryError},
     },

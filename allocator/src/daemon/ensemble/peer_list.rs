@@ -1,11 +1,13 @@
 //! Follows which allocators there are, and tells members of a closed cluster. They have joined at one of
 //! those that were there then, and must find their way when that one is gone for good.
 
-use crate::state::candidacy::Candidacy;
-use crate::{
-    api::agents::Directory,
+use headroom_allocator_api::agents::Directory;
+use headroom_allocator_service::{
     driver::Driver,
-    state::peers::{Election, Peers},
+    state::{
+        candidacy::Candidacy,
+        peers::{Election, Peers},
+    },
 };
 use headroom_proto::v1;
 use headroom_zookeeper::election;

@@ -1,12 +1,6 @@
 //! The answers of a standby: it names the leader, and says whether it could lead itself.
 
 use super::standby_auth::{self, StandbyAuth};
-use crate::{
-    access::rights::rule_files::RuleFiles,
-    api::mesos::paths::at,
-    convert::{mesos::master::VERSION, refusal::refuse},
-    state::peers::{Election, Peers},
-};
 use axum::{
     Json, Router,
     extract::State,
@@ -15,6 +9,12 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get},
 };
+use headroom_allocator_service::{
+    access::rights::rule_files::RuleFiles,
+    convert::{mesos::master::VERSION, refusal::refuse},
+    state::peers::{Election, Peers},
+};
+use headroom_mesos_api::paths::at;
 use std::net::SocketAddr;
 use tonic::{Status, service::Routes};
 

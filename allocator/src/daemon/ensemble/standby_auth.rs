@@ -3,8 +3,6 @@
 //! It has not loaded the registry, so it reads the records that a request depends on from the ensemble. While
 //! that is away, what it read last counts: monitoring needs its metrics most at that time.
 
-use crate::access::rights::{middleware, rule_files::RuleFiles};
-use crate::state::candidacy::Candidacy;
 use axum::{
     extract::{Request, State},
     http::StatusCode,
@@ -14,6 +12,10 @@ use axum::{
 use headroom_allocator_core::{
     access::{Access, Closing},
     record::Record,
+};
+use headroom_allocator_service::{
+    access::rights::{middleware, rule_files::RuleFiles},
+    state::candidacy::Candidacy,
 };
 use headroom_server::connections::Peer;
 use headroom_zookeeper::{Failure, Session as _, registry::record_path};

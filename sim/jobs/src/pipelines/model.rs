@@ -2,7 +2,7 @@
 
 use super::{TRUE_OFFSET_MS, store::Store};
 use crate::{Violation, world::World};
-use headroom_allocator::jobs::records;
+use headroom_allocator_service::jobs::records;
 use headroom_jobs::{job::JobState, task::Outcome};
 use headroom_types::ids::{AgentId, TaskHandle};
 use std::{

@@ -6,7 +6,7 @@ use super::{
     store::Sandbox,
 };
 use crate::{Planted, Violation, agent::Task};
-use headroom_allocator::jobs::{records, results_of};
+use headroom_allocator_service::jobs::{records, results_of};
 use headroom_jobs::checkpoint::EXIT_CODE;
 use headroom_types::task_status::{Reason, TaskState};
 use std::collections::BTreeSet;

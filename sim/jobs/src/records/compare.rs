@@ -6,7 +6,7 @@ use super::{
     texts,
 };
 use crate::{leader::Leader, world::World};
-use headroom_allocator::jobs::records;
+use headroom_allocator_service::jobs::records;
 use headroom_proto::v1::{JobRecord, JobState, ListJobsRequest, TaskAttempt};
 use headroom_types::ids::TaskHandle;
 use std::{collections::BTreeMap, fmt::Debug};
