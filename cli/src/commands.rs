@@ -1,13 +1,57 @@
 //! The commands of `headroom`, with the names that people guess. `help.rs` has their groups.
 
+pub(crate) mod agent;
+pub(crate) mod agents;
+pub(crate) mod allocator;
+pub(crate) mod completions;
+pub(crate) mod cp;
+pub(crate) mod doctor;
+pub(crate) mod down;
+pub(crate) mod events;
+pub(crate) mod exec;
+pub(crate) mod forward;
+pub(crate) mod frameworks;
+pub(crate) mod gang;
+pub(crate) mod inspect;
+pub(crate) mod invite;
+pub(crate) mod job;
+pub(crate) mod join;
+pub(crate) mod kill;
+pub(crate) mod lending;
+pub(crate) mod limit;
+pub(crate) mod local;
+pub(crate) mod logs;
+pub(crate) mod maintenance;
+pub(crate) mod manual;
+pub(crate) mod members;
+pub(crate) mod owners;
+pub(crate) mod processes;
+pub(crate) mod proxy;
+pub(crate) mod ps;
+pub(crate) mod queue;
+pub(crate) mod quota;
+pub(crate) mod registry;
+pub(crate) mod reserve;
+pub(crate) mod roles;
+pub(crate) mod run;
+pub(crate) mod secret;
+pub(crate) mod secure;
+pub(crate) mod simulate;
+pub(crate) mod slurm;
+pub(crate) mod spark;
+pub(crate) mod status;
+pub(crate) mod top;
+pub(crate) mod trial;
+pub(crate) mod up;
+pub(crate) mod usage;
+pub(crate) mod version;
+pub(crate) mod wait;
+pub(crate) mod why;
+pub(crate) mod yarn;
+
 use clap::Subcommand;
 
-use crate::{
-    agent, agents, allocator, completions, cp, doctor, down, events, exec, forward, frameworks,
-    gang, inspect, invite, job, join, kill, lending, limit, local_node, logs, maintenance, members,
-    owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run, secret, secure,
-    simulate, slurm, spark, top, up, usage, wait, why, yarn,
-};
+use crate::local_node;
 
 #[derive(Debug, Subcommand)]
 // A start defines only the flags of the command that it runs. `help::command` has all.

@@ -13,7 +13,7 @@ use tonic::Status;
 use crate::amount;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::output;
+use crate::render::output;
 
 pub(crate) use tail::Tail;
 

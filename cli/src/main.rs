@@ -1,93 +1,35 @@
 //! The command line `headroom`. This file only parses arguments and dispatches. Each command has
 //! its own file.
 
-mod agent;
-mod agents;
-mod allocator;
 mod amount;
-mod bar;
 mod client;
 mod commands;
-mod completions;
 mod confirm;
 mod constraint;
-mod cp;
-mod csv_output;
-mod doctor;
-mod down;
 mod duration;
-mod events;
-mod exec;
 mod exec_stream;
 mod exit;
 mod failure;
 mod foreign_files;
-mod forward;
-mod frameworks;
-mod gang;
 mod help;
 mod inputs;
-mod inspect;
-mod invite;
-mod io_record;
-mod job;
 mod job_client;
-mod join;
-mod json;
-mod kill;
-mod lending;
-mod limit;
-mod local;
 mod local_node;
 mod log_reader;
-mod logs;
-mod maintenance;
 mod malloc;
-mod manual;
-mod members;
-mod outcome;
-mod output;
-mod owner_record;
-mod owners;
-mod processes;
-mod protection;
-mod proxy;
-mod ps;
 mod quantities;
-mod queue;
-mod quota;
 #[cfg(test)]
 mod reference;
-mod registry;
-mod reserve;
+mod render;
 mod retry;
-mod roles;
-mod run;
-mod secret;
-mod secure;
 mod sign_in;
 mod signals;
-mod simulate;
-mod slurm;
-mod spark;
-mod state;
 mod state_dirs;
-mod status;
-mod table;
 mod task_lookup;
 mod this_machine;
-mod top;
-mod trial;
-mod up;
-mod usage;
 mod user;
-mod version;
-mod wait;
 mod waiting;
 mod watchdog;
-mod why;
-mod words;
-mod yarn;
 
 use std::env;
 use std::pin::Pin;
@@ -102,10 +44,15 @@ use headroom_client::Allocators;
 use headroom_runtime::supervisor;
 use nix::sys::{signal::Signal, stat};
 
-use crate::commands::Command;
+use crate::commands::run::args::Mode;
+use crate::commands::{
+    Command, agent, agents, allocator, completions, cp, doctor, down, events, exec, forward,
+    frameworks, gang, inspect, invite, job, join, kill, lending, limit, local, logs, maintenance,
+    manual, members, owners, processes, proxy, ps, queue, quota, registry, reserve, roles, run,
+    secret, secure, simulate, slurm, spark, status, top, up, usage, version, wait, why, yarn,
+};
 use crate::failure::Failure;
-use crate::output::{ColorChoice, Output};
-use crate::run::args::Mode;
+use crate::render::output::{self, ColorChoice, Output};
 
 /// Heading of the common flags in `--help`.
 const GLOBAL: &str = "Global options";

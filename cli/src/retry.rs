@@ -9,7 +9,7 @@ use headroom_jobs::engine::RESULT_RETURN_TIME;
 use crate::client::Client;
 use crate::duration;
 use crate::failure::Failure;
-use crate::output::{self, Output, Tone, paint};
+use crate::render::output::{self, Output, Tone, paint};
 
 /// Then the command fails.
 const LONGEST: Duration = Duration::from_secs(60);

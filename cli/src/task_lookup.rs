@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::client::{Client, Subject, Translate as _};
 use crate::failure::Failure;
 use crate::job_client::{self, Lookup};
-use crate::{duration, state, waiting};
+use crate::{duration, render::state, waiting};
 
 /// Maximum number of tasks that a message suggests.
 const MAX_NAMED: usize = 5;

@@ -34,7 +34,7 @@ fn reason(task: &WaitingTask) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::state_word;
+    use crate::render::state::state_word;
 
     #[test]
     fn it_waits_for_a_reason() {
