@@ -11,16 +11,16 @@ pub use joined::JoinSettings;
 pub use lent_work::PortRange;
 
 use clap::{Args, ValueEnum};
+use headroom_agent_cgroups::SwapPolicy;
 use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
-use headroom_cgroups::SwapPolicy;
-use headroom_client::discovery::{Allocators, settings_error};
-use headroom_fetcher::{Fetch, Proxies};
-use headroom_measure::probe::DEFAULT_SLOTS;
-use headroom_runtime::{
+use headroom_agent_fetcher::{Fetch, Proxies};
+use headroom_agent_measure::probe::DEFAULT_SLOTS;
+use headroom_agent_runtime::{
     containers::{IsolationMode, Layout, docker},
     network::Subnet,
     outputs::Rotation,
 };
+use headroom_client::discovery::{Allocators, settings_error};
 use headroom_server::log::Log;
 use headroom_types::reservation::Parts;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -267,7 +267,7 @@ impl Default for Config {
             allocator: None,
             listen: None,
             state_dir: "/var/lib/headroom/agent".into(),
-            cgroup_parent: headroom_cgroups::DEFAULT_PARENT.into(),
+            cgroup_parent: headroom_agent_cgroups::DEFAULT_PARENT.into(),
             hostname: None,
             cpus: None,
             memory_mib: None,

@@ -35,18 +35,18 @@ use crate::{
         gpus::{self, Gpu, GpuTable, Health},
     },
 };
+use headroom_agent_cgroups::{Class, Controller, Mode, Owner, OwnerError, Tree};
 use headroom_agent_core::link::LinkSession;
-use headroom_agent_state::{checkpoint::CheckpointError, identity::IdentityFile};
-use headroom_cgroups::{Class, Controller, Mode, Owner, OwnerError, Tree};
-use headroom_linux::{pidfd, poller::Poller};
-use headroom_measure::probe::{CgroupLayout, Probe, ProbeConfig};
-use headroom_proto::{jobs::SANDBOX_ACCESS, v1 as wire};
-use headroom_runtime::{
+use headroom_agent_measure::probe::{CgroupLayout, Probe, ProbeConfig};
+use headroom_agent_runtime::{
     containers::{ContainerError, Containerizer, docker},
     inspection,
     sandboxes::{self, SandboxCollector},
     write_ahead,
 };
+use headroom_agent_state::{checkpoint::CheckpointError, identity::IdentityFile};
+use headroom_linux::{pidfd, poller::Poller};
+use headroom_proto::{jobs::SANDBOX_ACCESS, v1 as wire};
 use headroom_tls::Membership;
 use lending_switch::LOCK_FILE;
 use nix::fcntl::{Flock, FlockArg};
@@ -158,7 +158,8 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     let closed = membership::Closed::default();
     let owner = Owner::new(&identity.instance, &config.state_dir);
     let (tree, _ownership) =
-        headroom_cgroups::set_up(&config.cgroup_parent, &owner, &config.layout().meta())?.unzip();
+        headroom_agent_cgroups::set_up(&config.cgroup_parent, &owner, &config.layout().meta())?
+            .unzip();
     if config.lend_only && tree.is_none() {
         return Err(DaemonError::CannotLend);
     }
@@ -199,7 +200,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         address,
         key,
         runs_images: config.image_refusal().is_none(),
-        image_architecture: headroom_fetcher::image::architecture(),
+        image_architecture: headroom_agent_fetcher::image::architecture(),
         ..hello
     };
     // Without cgroups, one warning has said that nothing is measured.
@@ -219,7 +220,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         hello.absences.push(wire::Absence { signal: "network filter".to_owned(), reason });
     }
     let ports = guard_ports(&config, own_tree.as_ref(), &meter, &mut hello);
-    if let Err(error) = headroom_runtime::sandbox::access::check(&config.state_dir) {
+    if let Err(error) = headroom_agent_runtime::sandbox::access::check(&config.state_dir) {
         warn!("{error}");
         hello
             .absences
@@ -512,7 +513,7 @@ fn find_gpus(config: &Config, tree: Option<&Tree>, hello: &mut wire::Hello) -> V
                 found.retain(|gpu| gpu.is_among(&config.lent_gpus));
             }
             found.truncate(config.gpus.map_or(usize::MAX, |count| count as usize));
-            if let Err(error) = headroom_cgroups::can_limit_gpus(tree) {
+            if let Err(error) = headroom_agent_cgroups::can_limit_gpus(tree) {
                 let reason = format!("a task could open the GPUs of others: {error}");
                 hello.absences.push(wire::Absence { signal: GPUS.into(), reason });
                 found.iter_mut().for_each(|gpu| gpu.minor = None);

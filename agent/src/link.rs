@@ -36,6 +36,10 @@ use headroom_agent_core::{
     owner_ports,
     tasks::Input,
 };
+use headroom_agent_runtime::{
+    containers::{Layout, docker, time_file::since_boot},
+    peers,
+};
 use headroom_agent_state::identity::IdentityFile;
 use headroom_client::discovery::root_cause;
 use headroom_proto::{
@@ -44,10 +48,6 @@ use headroom_proto::{
         self as wire, agent_link_client::AgentLinkClient, agent_message::Message as Up,
         allocator_message::Message as Down,
     },
-};
-use headroom_runtime::{
-    containers::{Layout, docker, time_file::since_boot},
-    peers,
 };
 use headroom_types::{ports::LENT_PORTS, time::millis};
 use prost::Message as _;

@@ -34,19 +34,19 @@ use crate::{
 };
 use cpu_watch::CpuWatch;
 use forecast::Forecast;
+use headroom_agent_cgroups::{Class, Tree};
 use headroom_agent_core::{
     local_lending::LocalLending,
     reclaim::{Policy, Reclaimer, cpu_lists::CpuLists},
     usage::Sample,
 };
-use headroom_cgroups::{Class, Tree};
-use headroom_linux::clock::now;
-use headroom_measure::{
+use headroom_agent_measure::{
     files::{Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
     probe::Probe,
 };
+use headroom_agent_runtime::containers::Floors;
+use headroom_linux::clock::now;
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::Floors;
 use headroom_types::{
     report::{GpuUsage, Usage},
     resources::Amounts,

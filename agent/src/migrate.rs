@@ -13,12 +13,12 @@
 mod documents;
 mod layout;
 
-use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{ContainerError, Layout},
     sandboxes::gc::{all_sandboxes, dirs},
     supervisor::{SPEC_FILE, SupervisorHandle},
 };
+use headroom_agent_state::checkpoint::{self, CheckpointError};
 use serde_json::Value;
 use std::{
     fs,

@@ -1,8 +1,8 @@
 //! The resources of this node.
 
 use crate::config::Config;
-use headroom_cgroups::Hierarchy;
-use headroom_measure::files::memory_info;
+use headroom_agent_cgroups::Hierarchy;
+use headroom_agent_measure::files::memory_info;
 use headroom_proto::v1 as wire;
 use headroom_types::resources::{Amounts, MIB};
 use nix::{

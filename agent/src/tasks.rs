@@ -49,11 +49,11 @@ use headroom_agent_core::{
     status_update::Kill,
     tasks::{Input, Now, Tasks},
 };
-use headroom_linux::clock::now;
-use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{
+use headroom_agent_runtime::containers::{
     Container, ContainerError, Containerizer, Floors, IsolationPolicy, Remover, docker,
 };
+use headroom_linux::clock::now;
+use headroom_proto::v1 as wire;
 use headroom_server::{clock::unix_ms, lending_report::counter::Reading};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -60,8 +60,8 @@ pub(crate) fn add(router: Router, pages: Pages) -> Router {
 
 /// Browsers get the page, and other programs a text.
 async fn index(headers: HeaderMap) -> Response {
-    if headroom_web::is_wanted(&headers) {
-        headroom_web::answer(&headers)
+    if headroom_allocator_web::is_wanted(&headers) {
+        headroom_allocator_web::answer(&headers)
     } else {
         INDEX.into_response()
     }

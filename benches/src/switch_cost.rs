@@ -1,7 +1,7 @@
 //! Cost of the scheduler program per context switch: its time minus that of an empty program.
 
 use crate::error::BenchError;
-use headroom_measure::probe::cost;
+use headroom_agent_measure::probe::cost;
 use nix::unistd::geteuid;
 use serde::Serialize;
 

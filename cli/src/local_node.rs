@@ -7,7 +7,7 @@ use clap::Args;
 use headroom_agent::daemon::control::{self, Answer, Call, NodeState};
 use headroom_agent::daemon::lending_switch;
 use headroom_agent::daemon::local_tasks::{self, LocalTask};
-use headroom_runtime::containers::Layout;
+use headroom_agent_runtime::containers::Layout;
 
 use crate::failure::Failure;
 use crate::state_dirs::find_agent_dir;

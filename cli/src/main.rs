@@ -40,8 +40,8 @@ use headroom_agent::{
     daemon::init,
     link::{puller, store_relay, uploader},
 };
+use headroom_agent_runtime::supervisor;
 use headroom_client::Allocators;
-use headroom_runtime::supervisor;
 use nix::sys::{signal::Signal, stat};
 
 use crate::commands::run::args::Mode;

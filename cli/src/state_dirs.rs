@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use headroom_agent::config::{Config, Flags};
 use headroom_agent::daemon::lending_switch;
+use headroom_agent_runtime::containers::Layout;
 use headroom_client::Allocators;
-use headroom_runtime::containers::Layout;
 use headroom_tls::Membership;
 use nix::unistd::geteuid;
 

@@ -24,6 +24,8 @@ mod suites;
 mod system;
 mod tally;
 mod test;
+#[cfg(test)]
+mod tidy;
 mod toolchain;
 mod tools;
 mod vm;

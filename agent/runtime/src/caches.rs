@@ -17,7 +17,7 @@ use crate::{
     containers::{ContainerSpec, Layout},
     supervisor::{TaskUser, boot_id},
 };
-use headroom_fetcher::{
+use headroom_agent_fetcher::{
     cache_entry::{self, CONTENT},
     image::{self, ImageConfig, PulledImage},
 };

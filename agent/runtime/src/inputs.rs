@@ -13,8 +13,8 @@ use headroom_agent_core::{
     disk_space::Space,
     failure::{FailureCause, StartFailure},
 };
+use headroom_agent_fetcher::Uri;
 use headroom_agent_state::checkpoint;
-use headroom_fetcher::Uri;
 use headroom_linux::unix_socket::with_short_path;
 use headroom_server::store::{self as files, ObjectId, StoredObject};
 use std::{

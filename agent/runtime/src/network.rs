@@ -16,9 +16,9 @@ mod tests;
 pub use headroom_linux::subnet::Subnet;
 pub use owners::TaskOwner;
 
+use headroom_agent_cgroups::{Controller, Group, Tree};
 use headroom_agent_ebpf::network::{DNS_PORT, MAX_NETWORK_ENTRIES};
-use headroom_cgroups::{Controller, Group, Tree};
-use headroom_measure::probe::FilterPrograms;
+use headroom_agent_measure::probe::FilterPrograms;
 use nix::{
     errno::Errno,
     sys::socket::{

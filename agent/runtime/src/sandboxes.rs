@@ -112,7 +112,9 @@ impl SandboxCollector {
         );
         let users = fs::read_dir(self.settings.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
-        if let Err(error) = headroom_fetcher::make_room(&users, self.settings.fetcher_cache_bytes) {
+        if let Err(error) =
+            headroom_agent_fetcher::make_room(&users, self.settings.fetcher_cache_bytes)
+        {
             warn!("cannot clean up the cache of fetched files: {error}");
         }
     }

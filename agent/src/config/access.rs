@@ -1,8 +1,8 @@
 //! Who may run on this node. The agent enforces it, whatever the allocator orders.
 
 use super::Config;
+use headroom_agent_runtime::containers::{CheckKind, ContainerSpec};
 use headroom_authorization::grant::ALL;
-use headroom_runtime::containers::{CheckKind, ContainerSpec};
 use headroom_server::users::{is_system_account, uid_of};
 use headroom_types::allowed_users::{self, Exclusion};
 use nix::unistd::{Uid, User};

@@ -3,8 +3,8 @@
 use super::{Config, ConfigError, access::NodeAccess};
 use crate::config::names::MAX_ATTRIBUTES;
 use headroom_agent_core::lending_hours::Hours;
+use headroom_agent_runtime::{containers::IsolationMode, network::MAX_POLICY_ENTRIES};
 use headroom_client::discovery::Allocators;
-use headroom_runtime::{containers::IsolationMode, network::MAX_POLICY_ENTRIES};
 use headroom_types::allowed_users::PREFIX;
 use jiff::tz::TimeZone;
 use serde::Deserialize;

@@ -1,13 +1,13 @@
 //! The parts of the agent's settings that the runtime needs, as the runtime's own types.
 
 use super::Config;
-use headroom_cgroups::Tree;
-use headroom_linux::mount_api::can_isolate;
-use headroom_runtime::{
+use headroom_agent_cgroups::Tree;
+use headroom_agent_runtime::{
     containers::{Floors, IsolationSettings, LazyNetworkFilter, Scope},
     network::NetworkPolicy,
     sandboxes::CollectorSettings,
 };
+use headroom_linux::mount_api::can_isolate;
 use nix::unistd::Uid;
 use std::time::Duration;
 

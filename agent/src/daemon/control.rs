@@ -8,8 +8,8 @@ use crate::{
     meter,
     tasks::{self, owners_kill},
 };
+use headroom_agent_cgroups::Tree;
 use headroom_agent_core::{owner_ports::Port, tasks::Input};
-use headroom_cgroups::Tree;
 use headroom_client::Allocators;
 use headroom_linux::unix_socket;
 use headroom_proto::{MAX_LINK_MESSAGE_BYTES, v1 as wire};

@@ -8,8 +8,8 @@ use headroom_agent_core::{
     lending_hours::Hours,
     local_lending::{LocalLending, Switch},
 };
+use headroom_agent_runtime::containers::Layout;
 use headroom_linux::file::watch_readable;
-use headroom_runtime::containers::Layout;
 use jiff::{Timestamp, tz::TimeZone};
 use nix::{
     errno::Errno,

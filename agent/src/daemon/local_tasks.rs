@@ -1,13 +1,13 @@
 //! The tasks that run on this node, by their state files. That needs neither an agent nor an allocator.
 
 use crate::tasks::order;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{order::StoredOrder, status_update::Kill};
-use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_cgroups::Class;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Layout, SupervisorSpec, age_of},
     supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
 };
+use headroom_agent_state::checkpoint::{self, CheckpointError};
 use std::{
     fs, io,
     path::{Path, PathBuf},

@@ -1,8 +1,8 @@
 //! The node's own lending report, for its owner. It is written rarely, because the disk is the owner's.
 
 use super::local_tasks::{self, LocalTask};
+use headroom_agent_runtime::containers::Layout;
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::Layout;
 use headroom_server::{
     clock::unix_ms,
     lending_report::{

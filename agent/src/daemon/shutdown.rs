@@ -8,9 +8,9 @@ use crate::{
     meter,
     tasks::{self, TaskView},
 };
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::tasks::Input;
-use headroom_cgroups::Class;
-use headroom_runtime::containers::Layout;
+use headroom_agent_runtime::containers::Layout;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     process::Command,

@@ -5,17 +5,17 @@ use super::{
     local_tasks::{self, LocalTask, LocalTaskError},
 };
 use crate::guard::ports::ephemeral;
+use headroom_agent_cgroups::{CgroupError, Owner, OwnerError, Ownership, Tree};
 use headroom_agent_core::{local_lending::Restriction, status_update::Kill};
+use headroom_agent_runtime::{
+    containers::{Layout, private_dir},
+    supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
+};
 use headroom_agent_state::{
     checkpoint::{self, CheckpointError},
     identity::IdentityFile,
 };
-use headroom_cgroups::{CgroupError, Owner, OwnerError, Ownership, Tree};
 use headroom_linux::removal::remove_tree;
-use headroom_runtime::{
-    containers::{Layout, private_dir},
-    supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
-};
 use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
@@ -177,9 +177,9 @@ fn release_ports(state_dir: &Path) {
 
 fn take_cgroups(state_dir: &Path) -> Result<Option<(Tree, Ownership)>, TeardownError> {
     let meta = Layout::new(state_dir).meta();
-    let Some(parent) = headroom_cgroups::last_parent(&meta)? else { return Ok(None) };
+    let Some(parent) = headroom_agent_cgroups::last_parent(&meta)? else { return Ok(None) };
     let owner = Owner::new(&IdentityFile::load(&meta)?.1.instance, state_dir);
-    match headroom_cgroups::set_up(&parent, &owner, &meta) {
+    match headroom_agent_cgroups::set_up(&parent, &owner, &meta) {
         // Another agent has taken the name, which it can only if no task of this one is there.
         Err(OwnerError::Owned { .. }) => Ok(None),
         Err(OwnerError::Cgroup(error)) => Err(error.into()),

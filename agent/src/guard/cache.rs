@@ -4,6 +4,7 @@
 mod lent_group;
 
 use super::gap::Gap;
+use headroom_agent_cgroups::{CacheUsage, Slice};
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     cache::{
@@ -11,13 +12,12 @@ use headroom_agent_core::guard::{
         numa::{NumaNode, crowded_node},
     },
 };
-use headroom_cgroups::{CacheUsage, Slice};
+use headroom_agent_measure::{files::memory_info, probe::Probe};
 use headroom_linux::{
     clock::now,
     memory,
     parse::{MemInfo, value_of},
 };
-use headroom_measure::{files::memory_info, probe::Probe};
 use headroom_types::time::Time;
 use lent_group::LentGroup;
 use std::{fs::File, os::unix::fs::FileExt as _, time::Duration};

@@ -2,7 +2,7 @@
 
 use super::gap::Gap;
 use crate::config::Config;
-use headroom_cgroups::Slice;
+use headroom_agent_cgroups::Slice;
 use headroom_linux::memory::has_swap;
 
 pub(super) struct Ceilings {

@@ -4,13 +4,13 @@
 //! the limit stays.
 
 use super::{ALLOCATOR, gap::Gap};
+use headroom_agent_cgroups::Tree;
 use headroom_agent_core::guard::{
     ActiveLimit, Protection,
     cores::{CoreGuard as Controller, MAX_BUSY_OWNERS, OwnerSample, Ticks, exclusive_cpus},
 };
-use headroom_cgroups::Tree;
+use headroom_agent_measure::probe::RunTimes;
 use headroom_linux::cpu_list::{self, Cpus, TOPOLOGY};
-use headroom_measure::probe::RunTimes;
 use headroom_types::time::Time;
 use nix::unistd::Pid;
 use std::{

@@ -2,7 +2,9 @@
 
 use super::{Guard, kernel_tables::conntrack_gap, report::resource_out};
 use headroom_agent_core::guard::{Protection, Resource};
-use headroom_measure::probe::{Probe, SIGNAL_BLOCK, SIGNAL_INTERRUPT, SIGNAL_PACING, SIGNAL_SCHED};
+use headroom_agent_measure::probe::{
+    Probe, SIGNAL_BLOCK, SIGNAL_INTERRUPT, SIGNAL_PACING, SIGNAL_SCHED,
+};
 use headroom_proto::v1 as wire;
 use std::collections::BTreeSet;
 

@@ -20,13 +20,13 @@ mod writeback;
 
 use super::{ALLOCATOR, gap::Gap};
 use dirty_pages::DirtyPages;
+use headroom_agent_cgroups::{Group, IoLimit, Slice};
 use headroom_agent_core::guard::{
     ActiveLimit, Harm, Protection, Resource,
     disk::{Decision, DiskGuard, Rate, SavedDisk, THROTTLE_FACTOR, Window},
 };
-use headroom_cgroups::{Group, IoLimit, Slice};
+use headroom_agent_measure::probe::{AccountId, Device, IoProbe};
 use headroom_linux::clock::now;
-use headroom_measure::probe::{AccountId, Device, IoProbe};
 use headroom_types::time::Time;
 use pacer::{Orders, Pacer};
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};

@@ -4,7 +4,7 @@
 //! reclaim and `memory.stat` for everybody. Dirty pages cannot be dropped when the task exits, so the cache of the lent
 //! parent is dropped later.
 
-use headroom_cgroups::Slice;
+use headroom_agent_cgroups::Slice;
 use headroom_types::time::Time;
 use std::time::Duration;
 use tracing::debug;

@@ -1,7 +1,7 @@
 //! Tables of the kernel that all processes share, and that no cgroup limits.
 
+use headroom_agent_cgroups::Group;
 use headroom_agent_core::reclaim::larger_half;
-use headroom_cgroups::Group;
 use std::fs;
 
 pub(crate) const FOR_AIO: &str =

@@ -15,9 +15,9 @@ mod session;
 mod tests;
 
 use super::gap::Gap;
+use headroom_agent_cgroups::{Controller, Tree};
 use headroom_agent_core::guard::{ActiveLimit, Protection, network::MIN_BYTES_PER_S};
-use headroom_cgroups::{Controller, Tree};
-use headroom_measure::probe::{Pacing, Probe, ProbeConfig};
+use headroom_agent_measure::probe::{Pacing, Probe, ProbeConfig};
 use session::{Session, Shared};
 use std::{
     sync::Arc,

@@ -11,11 +11,11 @@
 pub(crate) mod ephemeral;
 
 use crate::config::Config;
+use headroom_agent_cgroups::{Controller, Group, Tree};
 use headroom_agent_core::owner_ports::{OwnerPorts, Port, Reservation};
+use headroom_agent_measure::probe::{LoadError, PortPrograms};
 use headroom_agent_state::checkpoint;
-use headroom_cgroups::{Controller, Group, Tree};
 use headroom_linux::clock::now;
-use headroom_measure::probe::{LoadError, PortPrograms};
 use headroom_server::callers::{BoundSocket, Listing, bound_sockets};
 use headroom_types::time::Time;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

@@ -13,11 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
+use headroom_agent_runtime::containers::Layout;
 use headroom_authorization::Principal;
 use headroom_proto::mesos::files::{
     MAX_READ_BYTES, NO_PATH, header_safe_name, parse_number, text_chunk,
 };
-use headroom_runtime::containers::Layout;
 use headroom_server::file::read_at;
 use nix::sys::stat::FileStat;
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! Opening what lies in a sandbox, and nothing else: the kernel itself refuses every path that would
 //! leave it, by `..` or by a link (openat2(2), RESOLVE_BENEATH), however the task changes it meanwhile.
 
+use headroom_agent_runtime::containers::{LATEST, Layout};
 use headroom_authorization::{Account, Action, Denied, Owner, Principal, Thing};
 use headroom_linux::safe_path;
-use headroom_runtime::containers::{LATEST, Layout};
 use headroom_server::users;
 use nix::{
     dir::Dir,

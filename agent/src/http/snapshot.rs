@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{link::registration::Registration, tasks::View};
 use axum::{Router, extract::State, response::Response, routing::any};
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
 use headroom_proto::v1 as wire;
 use headroom_server::clock::since_1970;
 use nix::sys::sysinfo::sysinfo;

@@ -5,9 +5,9 @@ use crate::{
     link::registration::Registration,
     tasks::{self, View},
 };
+use headroom_agent_runtime::containers::Layout;
 use headroom_client::discovery::Allocators;
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::Layout;
 use headroom_server::clock::since_1970;
 use std::{
     net::SocketAddr,

@@ -13,8 +13,9 @@ use axum::{
     response::Response,
     routing::any,
 };
+use headroom_agent_cgroups::Class;
+use headroom_agent_runtime::containers::Command;
 use headroom_authorization::Principal;
-use headroom_cgroups::Class;
 use headroom_proto::{
     mesos::{
         json::MesosJson,
@@ -22,7 +23,6 @@ use headroom_proto::{
     },
     v1 as wire,
 };
-use headroom_runtime::containers::Command;
 use headroom_server::users;
 use prost::Message as _;
 use serde_json::{Map, Value, json};

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::tasks::{TaskView, View};
 use axum::{Router, extract::State, response::Response, routing::any};
-use headroom_cgroups::{Controller, Group, GroupDir};
+use headroom_agent_cgroups::{Controller, Group, GroupDir};
 use headroom_linux::{
     clock::ticks_per_second,
     parse::{cpu_stat, number, value_of},

@@ -1,8 +1,8 @@
 //! Opens connections to the allocator: the link's own, and those for files beside it.
 
 use super::{allocator_check, membership};
+use headroom_agent_runtime::containers::Layout;
 use headroom_client::discovery::{Allocators, root_cause};
-use headroom_runtime::containers::Layout;
 use headroom_server::store::StoreError;
 use std::time::Duration;
 use tonic::{

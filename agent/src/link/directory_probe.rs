@@ -2,13 +2,13 @@
 
 use super::directory_identity;
 use crate::config::NodeAccess;
+use headroom_agent_runtime::{
+    containers::{IsolationPolicy, Launcher},
+    supervisor::{TaskUser, boot_id},
+};
 use headroom_proto::{
     jobs::MARKER_PREFIX,
     v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory},
-};
-use headroom_runtime::{
-    containers::{IsolationPolicy, Launcher},
-    supervisor::{TaskUser, boot_id},
 };
 use headroom_server::isolation_hint::advice_for_path;
 use nix::{

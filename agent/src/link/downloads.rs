@@ -13,14 +13,14 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     full_disk,
 };
-use headroom_agent_state::checkpoint;
-use headroom_client::discovery::Allocators;
-use headroom_linux::priority::in_idle_io_class;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Layout, SupervisorSpec},
     inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket},
     supervisor::SPEC_FILE,
 };
+use headroom_agent_state::checkpoint;
+use headroom_client::discovery::Allocators;
+use headroom_linux::priority::in_idle_io_class;
 use headroom_server::{
     store::{ObjectId, STALL_TIMEOUT, StoreError},
     transfer::{Content, with_fallback},

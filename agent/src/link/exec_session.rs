@@ -3,14 +3,7 @@
 //! What it starts ends with the call, also when the allocator or the agent dies.
 
 use crate::{config::NodeAccess, link::allocator_check};
-use headroom_agent_state::checkpoint;
-use headroom_archive::RESULT_PREFIX;
-use headroom_client::discovery::Allocators;
-use headroom_proto::MAX_EXEC_SESSIONS;
-use headroom_proto::v1::{
-    self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
-};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{
         Layout, SupervisorSpec,
         batch::container_of,
@@ -18,6 +11,13 @@ use headroom_runtime::{
     },
     exec_streams::Caller,
     supervisor::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, SupervisorHandle, exec_helper},
+};
+use headroom_agent_state::checkpoint;
+use headroom_archive::RESULT_PREFIX;
+use headroom_client::discovery::Allocators;
+use headroom_proto::MAX_EXEC_SESSIONS;
+use headroom_proto::v1::{
+    self as wire, agent_link_client::AgentLinkClient, exec_output::Output, exec_start::Action,
 };
 use headroom_server::exec_process::{self, Controls, Process, Terminal};
 use std::{error::Error, io, path::Path, process::Command};

@@ -11,13 +11,13 @@
 //! | both die | the next agent |
 //! | the task is killed or preempted | whoever kills it, without waiting |
 
-use headroom_agent_state::checkpoint;
-use headroom_cgroups::{Class, ContainerCgroup, FreezeReason, Hierarchy, Tree};
-use headroom_runtime::{
+use headroom_agent_cgroups::{Class, ContainerCgroup, FreezeReason, Hierarchy, Tree};
+use headroom_agent_runtime::{
     containers::{Layout, SupervisorSpec},
     inputs::with_socket,
     supervisor::{KILL_FILE, SPEC_FILE},
 };
+use headroom_agent_state::checkpoint;
 use std::{
     io::{self, Read as _, Write as _},
     net::Shutdown,

@@ -2,8 +2,8 @@
 //! helper reads one line of JSON from standard input, and exits when the agent closes that pipe.
 
 use crate::meter::{self, Metered, Workload};
-use headroom_cgroups::{Class, ContainerCgroup, Tree, enter_lowest_priority};
-use headroom_runtime::network::NetworkFilter;
+use headroom_agent_cgroups::{Class, ContainerCgroup, Tree, enter_lowest_priority};
+use headroom_agent_runtime::network::NetworkFilter;
 use headroom_types::resources::Amounts;
 use nix::sys::signal::{Signal, raise};
 use serde::{Serialize, de::DeserializeOwned};

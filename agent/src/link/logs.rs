@@ -4,9 +4,7 @@
 //! dropped goes on at the oldest byte that is left.
 
 use crate::link::exec_session;
-use headroom_linux::safe_path;
-use headroom_proto::v1 as wire;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{
         Layout,
         batch::{container_of, shares_container},
@@ -15,6 +13,8 @@ use headroom_runtime::{
     outputs::{Cuts, STREAMS, TimeReader, numbered},
     supervisor::EXIT_FILE,
 };
+use headroom_linux::safe_path;
+use headroom_proto::v1 as wire;
 use headroom_server::timestamps::stamp;
 use headroom_types::names::name_error;
 use nix::{

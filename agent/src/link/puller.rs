@@ -2,15 +2,15 @@
 
 use crate::link::helper;
 use headroom_agent_core::{disk_space::Space, failure::StartFailure};
-use headroom_fetcher::{
+use headroom_agent_fetcher::{
     Fetch,
     image::{
         self, Archive, ImageError, Login, Progress, Registry, Source,
         store::{Store, StoredImage},
     },
 };
+use headroom_agent_runtime::supervisor::{TaskUser, confine_helper};
 use headroom_proto::images::sha256_in;
-use headroom_runtime::supervisor::{TaskUser, confine_helper};
 use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};
 use std::{

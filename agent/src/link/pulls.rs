@@ -19,21 +19,21 @@ use headroom_agent_core::{
     disk_space::{MIN_FREE_BYTES, Space},
     failure::{FailureCause, StartFailure},
 };
-use headroom_client::Allocators;
-use headroom_fetcher::Fetch;
-use headroom_linux::mutex::lock;
-use headroom_proto::{
-    images::{MAX_REPORTED_IMAGES, key_of},
-    jobs::INPUT_SCHEME,
-    v1 as wire,
-};
-use headroom_runtime::{
+use headroom_agent_fetcher::Fetch;
+use headroom_agent_runtime::{
     caches::{
         self, HeldImage,
         eviction::{self, InUse},
     },
     containers::{ContainerSpec, ImageSpec, Layout, free_and_floor},
     supervisor::TaskUser,
+};
+use headroom_client::Allocators;
+use headroom_linux::mutex::lock;
+use headroom_proto::{
+    images::{MAX_REPORTED_IMAGES, key_of},
+    jobs::INPUT_SCHEME,
+    v1 as wire,
 };
 use process::{StoreAccess, failure_of, temporary};
 use std::{

@@ -2,11 +2,11 @@
 //! of them.
 
 use crate::link::{connection, helper};
+use headroom_agent_fetcher::image::store::{Reply, Request};
+use headroom_agent_runtime::containers::Layout;
 use headroom_client::Allocators;
-use headroom_fetcher::image::store::{Reply, Request};
 use headroom_linux::unix_socket::receive_with_descriptor;
 use headroom_proto::v1::{PutFileRequest, inputs_client::InputsClient};
-use headroom_runtime::containers::Layout;
 use headroom_server::{
     store::{ObjectId, StoreError},
     transfer::{self, Chunks, Content, Sender, with_fallback},

@@ -5,11 +5,11 @@ mod checkpoint;
 
 use crate::link::{connection, freezes, helper, logs};
 use checkpoint::{Checkpoint, RunningTask, Snapshot};
+use headroom_agent_runtime::containers::{Layout, free_and_floor};
 use headroom_archive::{CopyLimits, Listing, PackError, Selection};
 use headroom_client::Allocators;
 use headroom_linux::log_line;
 use headroom_proto::v1::{self as wire, inputs_client::InputsClient};
-use headroom_runtime::containers::{Layout, free_and_floor};
 use headroom_server::{
     store::{Hasher, ObjectId, StoreError},
     transfer::{self, Chunks, Sender},

@@ -7,11 +7,11 @@ use crate::{
     },
     tasks,
 };
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
+use headroom_agent_runtime::containers::Layout;
 use headroom_client::Allocators;
 use headroom_linux::priority::in_idle_io_class;
 use headroom_proto::v1::{self as wire, agent_message::Message as Up};
-use headroom_runtime::containers::Layout;
 use prost::Message as _;
 use std::{io, time::Duration};
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};

@@ -2,8 +2,8 @@
 
 use super::{Message, Meter, now, pressure_events};
 use crate::config::Switch;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::reclaim::MIN_CHECK_INTERVAL;
-use headroom_cgroups::Class;
 use headroom_linux::poller::Poller;
 use headroom_types::time::Time;
 use std::{

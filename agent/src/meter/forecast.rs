@@ -7,9 +7,9 @@
 
 use super::metered::TaskMeter;
 use crate::{config::Config, node};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::forecast::{Averaging, NodeForecast, NodeTask};
 use headroom_agent_state::checkpoint::{CheckpointError, load_or_quarantine_up_to, save_compact};
-use headroom_cgroups::Class;
 use headroom_linux::clock;
 use headroom_types::{forecast::Warmup, report::Usage, resources::Amounts, time::Time};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Carries out what [`headroom_agent_core::latecomers`] decides.
 
 use super::{Meter, Workload};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::latecomers::{WEIGHT, count_in_time};
-use headroom_cgroups::Class;
 use tracing::debug;
 
 impl Meter {

@@ -2,7 +2,7 @@
 //! task to need stays with it (`memory.low`, cgroup v2).
 
 use super::Meter;
-use headroom_cgroups::{Group, Tree};
+use headroom_agent_cgroups::{Group, Tree};
 use tracing::debug;
 
 /// A new value is written if it differs by more than this part.

@@ -1,13 +1,13 @@
 //! The tasks that the meter measures, and their latest samples.
 
 use super::memory_low::MemoryLow;
+use headroom_agent_cgroups::{Class, ContainerCgroup};
 use headroom_agent_core::{
     forecast::Average,
     timeline::{Counters, Timeline},
     usage::{Rates, Sample, rates},
 };
-use headroom_cgroups::{Class, ContainerCgroup};
-use headroom_measure::{
+use headroom_agent_measure::{
     io_meter::{IoMeter, IoSample},
     probe::{
         AccountId, CgroupInodes, IoClass, Preemptor, Probe, SchedClass, SchedKey, WaitHistogram,

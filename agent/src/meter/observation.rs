@@ -7,8 +7,8 @@ use crate::{
     config::Config,
     meter::owners::{BUSY_CPUS_MILLI, Lent, Owners},
 };
+use headroom_agent_cgroups::{Class, Slice, Tree};
 use headroom_agent_core::local_lending::Restriction;
-use headroom_cgroups::{Class, Slice, Tree};
 use headroom_proto::v1 as wire;
 use headroom_types::{report::Usage, time::Time};
 use std::time::Duration;

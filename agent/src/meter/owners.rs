@@ -10,12 +10,12 @@ mod owner_meter;
 mod search;
 
 use crate::config::Config;
-use headroom_cgroups::{Controller, Group, Hierarchy, Tree};
-use headroom_linux::{cpu_list::Cpus, parse::cpu_usage_ns};
-use headroom_measure::{
+use headroom_agent_cgroups::{Controller, Group, Hierarchy, Tree};
+use headroom_agent_measure::{
     files::{Cadence, FileId, Reader, TaskFiles, TaskSampler},
     probe::{CgroupInodes, IoClass, Probe, SchedClass, SchedKey},
 };
+use headroom_linux::{cpu_list::Cpus, parse::cpu_usage_ns};
 use headroom_proto::v1 as wire;
 use headroom_types::time::Time;
 use names::Names;

@@ -2,8 +2,8 @@
 
 use super::Meter;
 use crate::{config::Config, node};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::usage::milli_mib;
-use headroom_cgroups::Class;
 use headroom_linux::{memory::cpu_list_bytes, parse::MemInfo};
 use headroom_proto::v1 as wire;
 use headroom_types::{report::Usage, time::Time};

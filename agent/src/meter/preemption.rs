@@ -11,8 +11,8 @@
 
 use super::{KillOrder, KillSink};
 use crate::guard::kernel_tables;
+use headroom_agent_cgroups::{Controller, Group};
 use headroom_agent_core::{reclaim::larger_half, status_update::Kill};
-use headroom_cgroups::{Controller, Group};
 use headroom_linux::{memory::keep_code_in_memory, pidfd};
 use std::{collections::BTreeMap, path::Path, sync::Once};
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -1,17 +1,17 @@
 //! Checks for pressure and carries out what [`headroom_agent_core::reclaim`] decides.
 
 use super::{Meter, Workload, metered::TaskMeter, now, report};
+use headroom_agent_cgroups::{Class, Tree};
 use headroom_agent_core::local_lending::LocalLending;
 use headroom_agent_core::reclaim::{
     Action, LentTask, MAX_CHECK_INTERVAL, MIN_CHECK_INTERVAL, Policy, Signals,
 };
 use headroom_agent_core::status_update::Kill;
-use headroom_cgroups::{Class, Tree};
+use headroom_agent_measure::files::{FileId, Reader};
 use headroom_linux::{
     memory::cpu_list_bytes,
     parse::{MemInfo, cpu_usage_ns},
 };
-use headroom_measure::files::{FileId, Reader};
 use headroom_proto::v1 as wire;
 use headroom_types::{ids::TaskHandle, time::Time};
 use std::time::Duration;

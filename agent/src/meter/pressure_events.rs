@@ -3,7 +3,7 @@
 //! None of them is needed: without swap, PSI reports memory pressure only when it is late. The timer bounds
 //! the time to notice a shortage (`Reclaimer::next_check`).
 
-use headroom_cgroups::{Controller, Group, Tree};
+use headroom_agent_cgroups::{Controller, Group, Tree};
 use headroom_linux::poller::Source;
 use std::{
     fs::{self, File},
@@ -60,7 +60,7 @@ fn memory_events(group: &Group) -> io::Result<Source> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_cgroups::{Class, Hierarchy};
+    use headroom_agent_cgroups::{Class, Hierarchy};
     use headroom_linux::{clock::now, poller::Poller};
     use std::{process::Command, time::Duration};
 

@@ -2,10 +2,10 @@
 
 use super::{Meter, metered::TaskMeter};
 use crate::config::Switch;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::usage::Rates;
-use headroom_cgroups::Class;
+use headroom_agent_runtime::containers::{BELOW_FLOOR, free_and_floor};
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{BELOW_FLOOR, free_and_floor};
 use headroom_server::wire::{day_peak_out, quality_out, thousandths, usage_out, warmup_out};
 use headroom_types::{report::Usage, time::millis};
 
@@ -91,7 +91,7 @@ pub(super) fn node(
         lending: reason.is_none(),
         lending_reason: reason.unwrap_or_default().to_owned(),
         reclaims: meter.reclaims,
-        refuses_results: !headroom_runtime::containers::can_keep_results(
+        refuses_results: !headroom_agent_runtime::containers::can_keep_results(
             &meter.state_dir,
             meter.disk_floor_bytes,
             meter.lends_only,

@@ -2,7 +2,7 @@
 
 use super::observation;
 use crate::config::Switch;
-use headroom_cgroups::Tree;
+use headroom_agent_cgroups::Tree;
 use std::{fs, path::Path};
 use tracing::{debug, warn};
 

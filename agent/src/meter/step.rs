@@ -7,13 +7,13 @@ use super::{
 };
 use crate::config::Switch;
 use headroom_agent_core::usage::{Rates, Sample, milli_mib, rates};
-use headroom_linux::clock::ticks_per_second;
-use headroom_measure::{
+use headroom_agent_measure::{
     files::{Cadence, FileSample, NodeSample},
     probe::WaitHistogram,
 };
+use headroom_agent_runtime::containers::free_for_launch;
+use headroom_linux::clock::ticks_per_second;
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::free_for_launch;
 use headroom_types::{report::Usage, resources::MIB, time::Time};
 
 /// Expensive files are read every 5 steps.

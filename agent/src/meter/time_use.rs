@@ -1,13 +1,13 @@
 //! Feeds the [`Timeline`] of each task of a job, and hands them to the task manager for the tasks' exits.
 
 use super::{Meter, Workload, metered::TaskMeter, now};
+use headroom_agent_cgroups::{Class, Controller, FreezeReason, take_frozen_times};
 use headroom_agent_core::{
     timeline::{Counters, Restraints, Timeline},
     usage::Sample,
 };
-use headroom_cgroups::{Class, Controller, FreezeReason, take_frozen_times};
+use headroom_agent_measure::files::FileSample;
 use headroom_linux::memory::page_bytes;
-use headroom_measure::files::FileSample;
 use headroom_types::time::Time;
 use std::time::Duration;
 

@@ -2,8 +2,8 @@
 //! state directory. Later agents have moved those, and left links in their place.
 
 use super::{dirs, edit};
+use headroom_agent_runtime::{containers::Layout, supervisor::SPEC_FILE};
 use headroom_agent_state::{checkpoint::CheckpointError, identity};
-use headroom_runtime::{containers::Layout, supervisor::SPEC_FILE};
 use std::{
     fs, io,
     path::{Path, PathBuf},

@@ -2,16 +2,16 @@
 
 use super::{Message, TaskManager, batch::at_once, state_files};
 use crate::{meter, tasks::order};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
 };
-use headroom_cgroups::Class;
-use headroom_proto::v1 as wire;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Container, destroy_volume},
     peers,
 };
+use headroom_proto::v1 as wire;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -52,7 +52,10 @@ impl TaskManager {
             Action::StoreKill(handle) => {
                 let task = self.tasks.get(handle)?;
                 info!(task = task.name, reason = ?task.kill.as_ref()?.reason, "killing the task");
-                headroom_runtime::supervisor::store_kill(&self.dir(task)?, task.kill.as_ref()?);
+                headroom_agent_runtime::supervisor::store_kill(
+                    &self.dir(task)?,
+                    task.kill.as_ref()?,
+                );
             }
             Action::RemovePayload(handle, uuid) => {
                 state_files::remove_payload(&self.dir(self.tasks.get(handle)?)?, &uuid);

@@ -5,9 +5,9 @@ mod watcher;
 
 use super::{Message, TaskManager};
 use crate::config::Config;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{exit::Outcome, tasks::End};
-use headroom_cgroups::Class;
-use headroom_runtime::containers::{ContainerError, batch::Sandboxes, private_dir};
+use headroom_agent_runtime::containers::{ContainerError, batch::Sandboxes, private_dir};
 use std::sync::mpsc::Sender;
 use tokio::sync::mpsc::WeakSender;
 use watcher::{Change, Watched};

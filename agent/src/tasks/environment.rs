@@ -1,7 +1,7 @@
 //! The environment variables that Mesos' agents give an executor. Mesos' command executor passes its own
 //! environment on, so tasks find the same.
 
-use headroom_runtime::containers::{ContainerSpec, Layout};
+use headroom_agent_runtime::containers::{ContainerSpec, Layout};
 use std::{net::IpAddr, path::Path, time::Duration};
 
 /// The agent in its tasks' environment.

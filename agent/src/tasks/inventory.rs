@@ -3,8 +3,8 @@
 use super::TaskManager;
 use crate::tasks::order;
 use headroom_agent_core::task::Place;
+use headroom_agent_runtime::containers::Container;
 use headroom_proto::v1::{self as wire, held_task::Kind};
-use headroom_runtime::containers::Container;
 use prost::Message as _;
 
 /// The descriptions and updates of tasks take at most this part of a hello. The tasks after that go

@@ -1,8 +1,8 @@
 //! The variables that the processes of a job get (docs/reference/task-environment.md).
 
+use headroom_agent_runtime::containers::{ContainerSpec, local_proof};
 use headroom_client::discovery::Allocators;
 use headroom_proto::jobs::{JOB_ADDRESS_VARIABLE, JOB_TOKEN_VARIABLE, JOB_VARIABLE};
-use headroom_runtime::containers::{ContainerSpec, local_proof};
 use headroom_server::users;
 use nix::unistd::geteuid;
 

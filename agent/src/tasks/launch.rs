@@ -23,13 +23,13 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::Input,
 };
-use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{
         Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
     },
     supervisor::TaskUser,
 };
+use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
 use headroom_types::task_status::{Reason, TaskState};
 use prost::Message as _;
 use std::net::SocketAddr;

@@ -1,15 +1,15 @@
 //! Applies the node's settings for the work of others.
 
 use super::TaskManager;
+use headroom_agent_cgroups::{CgroupError, Class, Tree};
 use headroom_agent_core::status_update::Kill;
-use headroom_authorization::grant::PERSON_UIDS;
-use headroom_cgroups::{CgroupError, Class, Tree};
-use headroom_client::discovery::Allocators;
-use headroom_proto::v1 as wire;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     caches,
     containers::{ContainerSpec, IsolationPolicy, Launcher},
 };
+use headroom_authorization::grant::PERSON_UIDS;
+use headroom_client::discovery::Allocators;
+use headroom_proto::v1 as wire;
 use headroom_types::task_status::Reason;
 use tokio::sync::watch;
 use tracing::warn;

@@ -7,14 +7,14 @@
 
 use super::{TaskManager, warning};
 use crate::meter;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{
     local_lending::{LocalLending, Restriction, Stop},
     status_update::{Kill, StatusUpdate},
     task::Task,
     tasks::{End, Input},
 };
-use headroom_cgroups::Class;
-use headroom_runtime::containers::{BELOW_FLOOR, batch};
+use headroom_agent_runtime::containers::{BELOW_FLOOR, batch};
 use headroom_server::{
     clock::unix_ms,
     lending_report::counter::{Phase, Reading, Subject},

@@ -1,7 +1,7 @@
 //! The variables and certificates that a node's operator gives all its tasks.
 
 use crate::config::Config;
-use headroom_runtime::containers::{ContainerSpec, ImageMount};
+use headroom_agent_runtime::containers::{ContainerSpec, ImageMount};
 use std::{collections::BTreeMap, path::PathBuf};
 
 /// Those of OpenSSL, Go and uv; of Python's requests and conda; of curl, pip, Git and Node.js.

@@ -4,16 +4,16 @@ mod checks;
 mod container;
 
 use crate::{config::reserved, tasks::executors::LENT_ENDING};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{
     order::StoredOrder,
     task::{Place, Task},
 };
-use headroom_cgroups::Class;
-use headroom_fetcher::Uri;
-use headroom_proto::v1::{self as wire, launch::Kind};
-use headroom_runtime::containers::{
+use headroom_agent_fetcher::Uri;
+use headroom_agent_runtime::containers::{
     Command, ContainerSpec, JobOfTask, Nesting, PmiService, VolumeSpec, Warning,
 };
+use headroom_proto::v1::{self as wire, launch::Kind};
 use headroom_types::resources::Amounts;
 use thiserror::Error;
 

@@ -1,9 +1,9 @@
 //! The task manager's side of kills by the meter (`meter/preemption` lists what may crash).
 
 use super::TaskManager;
+use headroom_agent_cgroups::{Class, ContainerCgroup};
 use headroom_agent_core::{status_update::Kill, tasks::Input};
-use headroom_cgroups::{Class, ContainerCgroup};
-use headroom_runtime::containers::{Container, ContainerError, ContainerSpec, Containerizer};
+use headroom_agent_runtime::containers::{Container, ContainerError, ContainerSpec, Containerizer};
 
 impl TaskManager {
     /// Stores the reason if the meter has killed the task. Until then only its cgroup has it.

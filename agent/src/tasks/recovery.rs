@@ -13,13 +13,13 @@ use crate::{
         order,
     },
 };
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{
     status_update::Kill,
     task::{Place, Task},
     tasks::Input,
 };
-use headroom_cgroups::Class;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Container, ContainerError},
     recovery::{Condition, Recovered},
 };

@@ -7,8 +7,8 @@ use headroom_agent_core::{
     task::{Place, Task},
     termination::EndCause,
 };
+use headroom_agent_runtime::containers::{Container, batch};
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{Container, batch};
 use headroom_types::{
     resources::MIB,
     task_status::{Eviction, TaskState},

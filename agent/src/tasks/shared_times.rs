@@ -1,7 +1,7 @@
 //! Keeps the times that supervisors read: the expiry of the node's lease, and when its disk was last full.
 
 use super::TaskManager;
-use headroom_runtime::containers::time_file::is_disk_full;
+use headroom_agent_runtime::containers::time_file::is_disk_full;
 use headroom_server::clock::since_1970;
 use std::time::Duration;
 use tracing::warn;

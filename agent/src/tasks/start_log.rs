@@ -1,7 +1,7 @@
 //! The log's line for each start, which tells the node's owner who has run what.
 
 use super::TaskManager;
-use headroom_runtime::containers::{Command, ContainerSpec, batch};
+use headroom_agent_runtime::containers::{Command, ContainerSpec, batch};
 use tracing::info;
 
 /// The log quotes each value, so that none can begin a line of its own. It has no arguments, which may be passwords.

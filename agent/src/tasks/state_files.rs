@@ -6,11 +6,11 @@ use headroom_agent_core::{
     task::{Place, Task},
     update_queue::UpdateQueue,
 };
-use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     supervisor::{KILL_REASON_FILE, UPDATES_FILE},
     write_ahead::WriteAhead,
 };
+use headroom_agent_state::checkpoint::{self, CheckpointError};
 use serde::{Deserialize, Serialize};
 use std::{
     fs, io,

@@ -2,10 +2,10 @@
 
 use super::{TaskManager, reports::status_out};
 use crate::tasks::order;
+use headroom_agent_cgroups::{Class, ContainerCgroup};
 use headroom_agent_core::task::{Place, Task};
-use headroom_cgroups::{Class, ContainerCgroup};
+use headroom_agent_runtime::containers::{Command, Container};
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{Command, Container};
 use headroom_types::task_status::TaskState;
 use std::{
     collections::{BTreeMap, VecDeque},

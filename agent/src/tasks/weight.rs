@@ -1,7 +1,7 @@
 //! The CPU weight of all guaranteed tasks together, against the node's other programs.
 
 use super::TaskManager;
-use headroom_cgroups::CgroupError;
+use headroom_agent_cgroups::CgroupError;
 use std::{sync::LazyLock, thread::available_parallelism};
 use tracing::warn;
 

@@ -3,8 +3,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use headroom_cgroups::Class;
-use headroom_measure::files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler};
+use headroom_agent_cgroups::Class;
+use headroom_agent_measure::files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler};
 
 use crate::support::{Bench, can_run};
 

@@ -17,12 +17,12 @@ use headroom_agent::{
         executors::{self, TOKEN_VARIABLE},
     },
 };
+use headroom_agent_runtime::supervisor::STARTING_FILE;
 use headroom_client::discovery::Allocators;
 use headroom_proto::{
     mesos::v1 as mesos,
     v1::{Hello, Launch, Mesos, TaskInfo, TaskState, launch::Kind},
 };
-use headroom_runtime::supervisor::STARTING_FILE;
 use prost::Message as _;
 use serde_json::json;
 use std::{

@@ -1,7 +1,7 @@
 //! Fetching files for tasks: real servers, real archives, real containers.
 
-use headroom_fetcher::{Fetch, FetchError, Proxies, Uri};
-use headroom_runtime::containers::ContainerSpec;
+use headroom_agent_fetcher::{Fetch, FetchError, Proxies, Uri};
+use headroom_agent_runtime::containers::ContainerSpec;
 use headroom_test_support::needs;
 use std::collections::BTreeMap;
 use std::fs;
@@ -104,7 +104,7 @@ fn uri(value: &str) -> Uri {
 }
 
 fn fetch(uris: &[Uri], sandbox: &std::path::Path) -> Result<(), FetchError> {
-    headroom_fetcher::run(
+    headroom_agent_fetcher::run(
         &Fetch { stall_ms: 3_000, ..Fetch::default() },
         uris,
         [].into(),
@@ -212,9 +212,13 @@ fn credentials_of_a_uri_reach_the_server_and_nobody_else() {
     let sandbox = tempfile::tempdir().expect("a sandbox");
     let value = server.put("/file", b"x", None).replace("http://", "http://a:b%2Fc%40d@");
     let mut reported = Vec::new();
-    headroom_fetcher::run(&Fetch::default(), &[uri(&value)], [].into(), sandbox.path(), |line| {
-        reported.push(line.to_owned())
-    })
+    headroom_agent_fetcher::run(
+        &Fetch::default(),
+        &[uri(&value)],
+        [].into(),
+        sandbox.path(),
+        |line| reported.push(line.to_owned()),
+    )
     .expect("fetched");
     // `a:b/c@d`
     assert_eq!(server.files.lock().expect("files").authorized, ["Basic YTpiL2NAZA=="]);
@@ -258,7 +262,7 @@ fn files_come_through_the_nodes_proxy() {
             _ => None,
         });
         let settings = Fetch { proxies, ..Fetch::default() };
-        headroom_fetcher::run(&settings, &[uri(&file)], [].into(), sandbox.path(), |_| {})
+        headroom_agent_fetcher::run(&settings, &[uri(&file)], [].into(), sandbox.path(), |_| {})
             .expect("fetched");
         assert_eq!(fs::read(sandbox.path().join("file")).expect("there"), b"x");
         assert_eq!(std::mem::take(&mut *count.lock().expect("a count")), through, "{except}");
@@ -354,7 +358,7 @@ fn a_bomb_is_stopped_at_the_tasks_bound() {
     for value in bombs {
         let bound = Fetch { task_bytes: 1 << 20, ..Fetch::default() };
         let fault =
-            headroom_fetcher::run(&bound, &[uri(&value)], [].into(), sandbox.path(), |_| {})
+            headroom_agent_fetcher::run(&bound, &[uri(&value)], [].into(), sandbox.path(), |_| {})
                 .expect_err(&value);
         assert!(matches!(fault, FetchError::TooMuch { bytes, .. } if bytes == 1 << 20), "{fault}");
     }
@@ -368,7 +372,7 @@ fn copies_are_kept_while_they_are_the_newest_and_there_is_room() {
         Fetch { cache: Some(cache.path().to_owned()), cache_bytes: 250_000, ..Fetch::default() };
     let get = |value: &str| {
         let uri = Uri { cache: true, ..uri(value) };
-        headroom_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {})
+        headroom_agent_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {})
             .expect("fetched");
         fs::read(sandbox.path().join(value.rsplit('/').next().expect("a name"))).expect("there")
     };
@@ -400,7 +404,7 @@ fn copies_are_kept_while_they_are_the_newest_and_there_is_room() {
     let big = server.put("/big", &vec![9; 300_000], Some("\"v1\""));
     assert_eq!(get(&big).len(), 300_000);
     assert_eq!(kept(), 200_000);
-    assert_eq!(headroom_fetcher::make_room(&[cache.path().to_owned()], 0).expect("room"), 0);
+    assert_eq!(headroom_agent_fetcher::make_room(&[cache.path().to_owned()], 0).expect("room"), 0);
     assert_eq!(kept(), 0);
 }
 
@@ -413,7 +417,8 @@ fn a_file_counts_once_though_a_copy_is_kept() {
         let cache = Some(cache.path().to_owned());
         let settings = Fetch { cache, task_bytes, ..Fetch::default() };
         let uri = Uri { cache: true, ..uri(&value) };
-        let done = headroom_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {});
+        let done =
+            headroom_agent_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {});
         assert_eq!(done.is_ok(), is_enough, "{done:?}");
     }
 }
@@ -429,7 +434,7 @@ fn many_at_once_fetch_one_copy() {
                 let sandbox = tempfile::tempdir().expect("a sandbox");
                 let settings = Fetch { cache: Some(cache.path().to_owned()), ..Fetch::default() };
                 let uri = Uri { cache: true, ..uri(&value) };
-                headroom_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {})
+                headroom_agent_fetcher::run(&settings, &[uri], [].into(), sandbox.path(), |_| {})
                     .expect("fetched");
                 let data = fs::read(sandbox.path().join("shared")).expect("there");
                 assert!(data.len() == 1 << 20 && data.iter().all(|byte| *byte == 5));

@@ -1,10 +1,10 @@
 //! The file reader and the samples, tested with real cgroup files.
 
-use headroom_cgroups::Controller;
-use headroom_measure::files::{
+use headroom_agent_cgroups::Controller;
+use headroom_agent_measure::files::{
     Backend, Cadence, Choice, NodeFiles, ReadFailure, Reader, TaskFiles, TaskSampler,
 };
-use headroom_runtime::containers::ContainerSpec;
+use headroom_agent_runtime::containers::ContainerSpec;
 use headroom_test_support::skip;
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use crate::support::{Bench, can_run, output, shell, wait, wait_exit};
 
 /// The files of an empty container, which do not change.
 fn still_files(bench: &Bench) -> Vec<PathBuf> {
-    let group = bench.tree.container(headroom_cgroups::Class::Guaranteed, "still");
+    let group = bench.tree.container(headroom_agent_cgroups::Class::Guaranteed, "still");
     let group = group.expect("group");
     let mut files = Vec::new();
     for dir in group.distinct_dirs() {
@@ -141,12 +141,12 @@ fn one_batch_reads_running_and_removed_containers() {
         return;
     }
     let bench = Bench::new();
-    let class = headroom_cgroups::Class::Revocable;
+    let class = headroom_agent_cgroups::Class::Revocable;
     for choice in [Choice::Pread, Choice::Uring] {
         let mut reader = Reader::new(choice, &[]);
         let stays = bench.tree.container(class, "stays").expect("group");
         let goes = bench.tree.container(class, "goes").expect("group");
-        let file = |group: &headroom_cgroups::Group| {
+        let file = |group: &headroom_agent_cgroups::Group| {
             group.dir(Controller::Cpu).expect("cpu").path.join("cpu.stat")
         };
         let ids = [&stays, &goes].map(|c| reader.open(&file(c)).expect("open"));

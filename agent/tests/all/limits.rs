@@ -1,14 +1,14 @@
 //! Containers where something is missing: space, cgroups, time.
 
 use crate::support;
-use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{
         Container, ContainerError, ContainerSpec, Containerizer, Layout, SupervisorCgroup,
         SupervisorSpec,
     },
     supervisor::{KillRequest, Spawner, SupervisorError},
 };
+use headroom_agent_state::checkpoint::{self, CheckpointError};
 use headroom_test_support::skip;
 
 use std::path::{Path, PathBuf};

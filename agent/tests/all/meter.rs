@@ -5,12 +5,12 @@ use headroom_agent::{
     config::Config,
     meter::{Message, Meter, Metered, Outputs},
 };
-use headroom_cgroups::Class;
-use headroom_linux::{memory::cpu_list_bytes, poller::Poller};
-use headroom_measure::{
+use headroom_agent_cgroups::Class;
+use headroom_agent_measure::{
     files::{Cadence, Choice, NodeFiles, Reader, TaskFiles, TaskSampler},
     probe::{Probe, ProbeConfig},
 };
+use headroom_linux::{memory::cpu_list_bytes, poller::Poller};
 use headroom_proto::v1::Report;
 use headroom_test_support::skip;
 use headroom_types::resources::Amounts;

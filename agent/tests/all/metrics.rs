@@ -7,8 +7,8 @@ use std::{
 
 use crate::support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 use headroom_agent_core::usage::{Sample, rates};
-use headroom_measure::files::{Cadence, Choice, Reader, TaskFiles, TaskSampler};
-use headroom_runtime::containers::Container;
+use headroom_agent_measure::files::{Cadence, Choice, Reader, TaskFiles, TaskSampler};
+use headroom_agent_runtime::containers::Container;
 use headroom_types::time::Time;
 use nix::{
     sys::signal::{Signal, kill},
@@ -59,7 +59,7 @@ fn cpu_time_and_rate_match_the_schedulers_counters() {
     let spec = shell("echo ready; exec taskset -c 0 sh -c 'while :; do :; done'");
     let containers = [0, 1].map(|n| {
         let id = format!("{}-{n}", spec.id);
-        let spec = headroom_runtime::containers::ContainerSpec { id, ..spec.clone() };
+        let spec = headroom_agent_runtime::containers::ContainerSpec { id, ..spec.clone() };
         bench.containers.launch(&spec).expect("launch")
     });
     let mut reader = Reader::new(Choice::Auto, &[]);

@@ -4,9 +4,9 @@
 use std::fs;
 
 use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_exit};
+use headroom_agent_cgroups::Controller;
 use headroom_agent_core::exit::Outcome;
-use headroom_cgroups::Controller;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Command, Container, ContainerSpec, Nesting, Outer},
     recovery::Condition,
 };

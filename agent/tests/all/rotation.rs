@@ -9,11 +9,11 @@ use std::path::Path;
 
 use crate::support::{Bench, can_run, exited, output, shell, wait, wait_exit};
 use headroom_agent::link::logs;
-use headroom_proto::v1::ReadFile;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{ContainerSpec, Layout},
     outputs::Cuts,
 };
+use headroom_proto::v1::ReadFile;
 
 /// Reads an output to its end as `headroom logs` does: a piece shorter than asked for is the last for now.
 fn read_all(layout: &Layout, task: &str) -> (String, bool) {

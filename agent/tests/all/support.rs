@@ -1,7 +1,7 @@
 //! A containerizer on a cgroup tree and state directory of the test's own, removed afterwards.
 
-use headroom_cgroups::{Class, Hierarchy, Tree};
-use headroom_runtime::{
+use headroom_agent_cgroups::{Class, Hierarchy, Tree};
+use headroom_agent_runtime::{
     containers::{
         Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring,
         Nesting,

@@ -9,7 +9,7 @@ use crate::support::{
     can_run, wait,
 };
 use headroom_agent::tasks::Message;
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
 use headroom_proto::v1::{
     DockerVolume, Launch, LaunchGroup, SharedDirectory, TaskInfo, TaskState, launch::Kind,
 };

@@ -1,7 +1,7 @@
 //! The agent's HTTP server over real sockets.
 
 use crate::http;
-use headroom_runtime::containers::Layout;
+use headroom_agent_runtime::containers::Layout;
 use headroom_test_support::skip;
 
 use crate::http::{Answer, get};

@@ -19,6 +19,7 @@ use headroom_allocator_core::{
     machine::Machine,
     record::Record,
 };
+use headroom_allocator_pools::Pools;
 use headroom_allocator_service::{
     access::{
         listeners::Socket,
@@ -37,7 +38,6 @@ use headroom_allocator_service::{
     },
 };
 use headroom_jobs::{context::Now, limits::Limits};
-use headroom_pools::Pools;
 use headroom_server::lending_report::recorder::Recorder;
 use headroom_server::log;
 use headroom_types::time::{Time, millis};

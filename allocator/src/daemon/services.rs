@@ -13,6 +13,7 @@ use headroom_allocator_api::{
     reflection,
 };
 use headroom_allocator_core::machine::entry::MAX_ORDER_BYTES;
+use headroom_allocator_pools::Pools;
 use headroom_allocator_service::{
     access::{
         listeners::Socket,
@@ -22,7 +23,6 @@ use headroom_allocator_service::{
     convert::mesos::master::hostname,
     driver::Driver,
 };
-use headroom_pools::Pools;
 use headroom_proto::{
     MAX_LINK_MESSAGE_BYTES,
     v1::{
@@ -50,7 +50,8 @@ pub(crate) async fn routes(
 ) -> Routes {
     let JobService { driver, operator, store, directory, .. } = jobs.clone();
     let (driver, directory, epoch) = (&driver, &directory, driver.epoch());
-    let page = headroom_web::routes(driver.clone(), directory.clone(), operator.clone(), config);
+    let page =
+        headroom_allocator_web::routes(driver.clone(), directory.clone(), operator.clone(), config);
     let events = EventService { driver: driver.clone(), log: pages.events.clone() };
     let grpc = grpc(
         agents::AgentService::new(
@@ -94,10 +95,14 @@ pub(crate) async fn routes(
 /// Mesos' APIs, for frameworks and for operators.
 fn mesos(config: &Config, driver: &Driver, directory: &Directory, epoch: u32) -> Router {
     let (calls, known) = (driver.clone(), directory.clone());
-    let frameworks =
-        headroom_mesos_api::scheduler::MesosSchedulerApi::new(calls, known, epoch, hostname());
+    let frameworks = headroom_allocator_mesos::scheduler::MesosSchedulerApi::new(
+        calls,
+        known,
+        epoch,
+        hostname(),
+    );
     let (calls, known) = (driver.clone(), directory.clone());
-    let operators = headroom_mesos_api::operator::MesosOperatorApi::new(
+    let operators = headroom_allocator_mesos::operator::MesosOperatorApi::new(
         calls,
         known,
         epoch,

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use clap::Args;
 use headroom_agent::config::{Config, Flags};
-use headroom_cgroups::{Hierarchy, ping_systemd, uses_slices};
-use headroom_runtime::containers::docker::{self, DockerError};
+use headroom_agent_cgroups::{Hierarchy, ping_systemd, uses_slices};
+use headroom_agent_runtime::containers::docker::{self, DockerError};
 use headroom_server::callers::identify_listener;
 use headroom_types::report::NO_CGROUPS;
 use nix::unistd::geteuid;

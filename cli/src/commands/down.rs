@@ -222,7 +222,7 @@ fn has_exited(process: Pid) -> bool {
 
 /// What is mounted there is not Headroom's to delete.
 fn check_mounts(state: &Path) -> Result<(), DownError> {
-    let mounts = headroom_cgroups::all_mount_points().map_err(at(Path::new("/proc")))?;
+    let mounts = headroom_agent_cgroups::all_mount_points().map_err(at(Path::new("/proc")))?;
     let dirs = Vec::from_iter(daemon_dirs(state).flat_map(|dir| dir.canonicalize()));
     let is_inside = |mount: &PathBuf| dirs.iter().any(|dir| mount.starts_with(dir) && mount != dir);
     mounts.into_iter().find(is_inside).map_or(Ok(()), |mount| Err(DownError::Mounted(mount)))

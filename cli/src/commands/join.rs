@@ -9,7 +9,7 @@ use headroom_agent::daemon::DaemonError;
 use headroom_agent::daemon::boxed;
 use headroom_agent::link::membership::make_directory;
 use headroom_agent::node::hostname;
-use headroom_cgroups::{CgroupError, DEFAULT_PARENT, Hierarchy};
+use headroom_agent_cgroups::{CgroupError, DEFAULT_PARENT, Hierarchy};
 use headroom_client::{Allocators, Client};
 use headroom_proto::v1;
 use headroom_server::{log, ownership::keep_owner};

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use headroom_agent_runtime::containers::local_proof;
 use headroom_client::Allocators;
 use headroom_hadoop::{
     Directory, Machine, Notice, Running, Settings, Status, YarnError, YarnStatus,
 };
-use headroom_runtime::containers::local_proof;
 use serde_json::json;
 
 use self::join::JoinArgs;

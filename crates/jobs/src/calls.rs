@@ -1,7 +1,7 @@
 //! The queue of a [pool](crate::job::pool): the calls that a Python executor has submitted, the worker that has each,
 //! and their outcomes until the executor releases them. Payloads are text that the queue does not read.
 //!
-//! `allocator/src/api/pools.rs` lists what may fail.
+//! `allocator/pools/src/lib.rs` lists what may fail.
 
 mod health;
 mod interruptions;

@@ -5,7 +5,7 @@
 #[allow(dead_code)]
 #[path = "../../../integrations/mpi/src/pmi/key_value_store.rs"]
 mod board;
-#[path = "../../../allocator/src/access/rights/credentials.rs"]
+#[path = "../../../allocator/service/src/access/rights/credentials.rs"]
 mod presented;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};

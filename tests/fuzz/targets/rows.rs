@@ -1,10 +1,10 @@
 //! The files of `headroom run --each-row` and `--each-line`.
 #![no_main]
 
-#[path = "../../../cli/src/run/lines.rs"]
+#[path = "../../../cli/src/commands/run/lines.rs"]
 #[allow(dead_code)]
 mod lines;
-#[path = "../../../cli/src/run/rows.rs"]
+#[path = "../../../cli/src/commands/run/rows.rs"]
 mod rows;
 
 /// The part of the command's error type that both use.

@@ -1,6 +1,6 @@
 //! For tests: a node and another host, each a network namespace, and sockets in chosen cgroups.
 
-use headroom_cgroups::{Class, ContainerCgroup, Controller, Group, Tree};
+use headroom_agent_cgroups::{Class, ContainerCgroup, Controller, Group, Tree};
 use nix::{
     sched::{CloneFlags, setns, unshare},
     sys::{
@@ -31,7 +31,7 @@ impl Testbed {
     pub fn new(name: &str) -> Option<Self> {
         headroom_test_support::is_privileged().then_some(())?;
         headroom_test_support::needs!(Iproute2);
-        let hierarchy = headroom_cgroups::Hierarchy::detect().expect("cgroups");
+        let hierarchy = headroom_agent_cgroups::Hierarchy::detect().expect("cgroups");
         let parent = format!("headroom-test-{}-{name}", process::id());
         let tree = Tree::create(&hierarchy, &parent).expect("a tree");
         unshare(CloneFlags::CLONE_NEWNET).expect("a network namespace");

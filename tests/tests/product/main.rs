@@ -69,7 +69,6 @@ mod spark_submit;
 mod standbys;
 mod task_exit;
 mod three_users;
-mod tidy;
 mod top;
 mod unified;
 mod web_ui;

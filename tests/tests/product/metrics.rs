@@ -5,7 +5,7 @@
 //!
 //! CPU usage is reported as a rate, and the test knows the length of a step only by the reports'
 //! arrivals. Tests with a common clock check the precision of a thousandth: agent/tests/all/metrics.rs,
-//! and agent/src/measure/probe/tests.rs for the kernel programs.
+//! and agent/measure/src/probe/tests.rs for the kernel programs.
 
 use headroom_test_support::skip;
 use std::{

@@ -9,7 +9,7 @@ const MODULE: &str = "lent_servers";
 /// All Python that is linted and type-checked.
 const SOURCES: [&str; 9] = [
     "integrations/python/headroom_cluster",
-    "agent/src/runtime/supervisor/watch/build_environment.py",
+    "agent/runtime/src/supervisor/watch/build_environment.py",
     "benches/python",
     "examples/checkpoints",
     "examples/pytorch",

@@ -8,8 +8,8 @@ use serde_json::Value;
 use crate::workspace;
 
 /// Filters for the agent's unit tests that use the kernel.
-const AGENT_FILTERS: [&str; 6] =
-    ["cgroup::", "files::", "network::", "pressure_events::", "probe::", "supervisor::"];
+const AGENT_FILTERS: [&str; 5] =
+    ["files::", "network::", "pressure_events::", "probe::", "supervisor::"];
 /// Modules of `agent/tests/all` without tests.
 const AGENT_HELPERS: [&str; 3] = ["http", "main", "support"];
 /// Whole-product tests that depend on the kernel.
@@ -81,7 +81,10 @@ fn runs_of(message: &str, only: Option<&str>, filter: Option<&str>) -> Option<Ve
         Run { name, program: program.clone(), arguments }
     };
     let mut runs: Vec<_> = match (package.strip_prefix(workspace::root()).ok()?.to_str()?, kind) {
-        ("agent", "lib") => vec![run("agent/unit".to_owned(), "", &AGENT_FILTERS)],
+        ("agent/cgroups", "lib") => vec![run("agent/cgroups/unit".to_owned(), "tests", &[])],
+        (package @ ("agent" | "agent/measure" | "agent/runtime"), "lib") => {
+            vec![run(format!("{package}/unit"), "", &AGENT_FILTERS)]
+        }
         ("agent", "test") => {
             let files = fs::read_dir(package.join("tests/all")).ok()?.flatten();
             let names = files.filter_map(|file| file.file_name().into_string().ok());

@@ -1,8 +1,8 @@
 //! The counter files of one container, and their latest values.
 
 use super::{FileId, Reader};
+use headroom_agent_cgroups::{Controller, Group, GroupDir};
 use headroom_agent_core::unavailable::Absence;
-use headroom_cgroups::{Controller, Group, GroupDir};
 use headroom_linux::{memory::has_swap, parse};
 use std::path::PathBuf;
 

@@ -12,10 +12,10 @@ use aya::{
     Btf, Ebpf,
     maps::{HashMap, MapData},
 };
+use headroom_agent_cgroups::{Controller, Group, Tree};
 use headroom_agent_ebpf::io_row::{
     IoClass, IoRow, Payer, ROWS_PER_ACCOUNT, TOTAL_ROWS, cgroup_key,
 };
-use headroom_cgroups::{Controller, Group, Tree};
 use headroom_linux::block::{Device, multipath_heads};
 use nix::sys::mman::ProtFlags;
 

@@ -6,7 +6,7 @@ use headroom_agent_core::{
     cache::{self, Bounds, Entry, Kind},
     disk_space::{Space, scan_pause},
 };
-use headroom_fetcher::{
+use headroom_agent_fetcher::{
     cache_entry::{self, CONTENT},
     image::layer_bytes,
 };

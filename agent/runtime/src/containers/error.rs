@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use headroom_agent_cgroups::CgroupError;
 use headroom_agent_state::checkpoint::CheckpointError;
-use headroom_cgroups::CgroupError;
 use thiserror::Error;
 
 use super::SpecError;

@@ -4,7 +4,7 @@ use super::{
     ImageMount,
     spec::{Command, ContainerSpec},
 };
-use headroom_fetcher::image::ImageConfig;
+use headroom_agent_fetcher::image::ImageConfig;
 use headroom_proto::images::IMAGE_VARIABLES;
 use std::path::{Path, PathBuf};
 

@@ -12,7 +12,7 @@ pub use settings::{IsolationMode, IsolationSettings};
 
 use super::{ContainerSpec, Layout, batch::container_of};
 use crate::supervisor::TaskUser;
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
 use headroom_server::{
     isolation_hint::{PRIVATE_DIRS, Visibility},

@@ -8,9 +8,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use headroom_agent_cgroups::{CgroupError, Class, ContainerCgroup, SwapPolicy, Tree};
+use headroom_agent_fetcher::Fetch;
 use headroom_agent_state::checkpoint;
-use headroom_cgroups::{CgroupError, Class, ContainerCgroup, SwapPolicy, Tree};
-use headroom_fetcher::Fetch;
 use tracing::warn;
 
 use super::docker::{self, Sweeper};

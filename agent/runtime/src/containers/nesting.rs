@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Component, Path, PathBuf};
 
-use headroom_cgroups::{CgroupError, Class, ContainerCgroup, Tree};
+use headroom_agent_cgroups::{CgroupError, Class, ContainerCgroup, Tree};
 use serde::{Deserialize, Serialize};
 
 use super::{ContainerSpec, Layout};

@@ -5,7 +5,7 @@ use crate::{
     containers::isolation::Scope,
     network::{NetworkFilter, NetworkPolicy, TaskOwner},
 };
-use headroom_cgroups::{Class, ContainerCgroup, Tree};
+use headroom_agent_cgroups::{Class, ContainerCgroup, Tree};
 use headroom_linux::mount_api::can_isolate;
 use nix::unistd::geteuid;
 use std::sync::{Arc, OnceLock};

@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use headroom_agent_cgroups::{CgroupError, ContainerCgroup};
 use headroom_agent_core::{exit::Exit, status_update::Checked};
-use headroom_cgroups::{CgroupError, ContainerCgroup};
 
 use super::launch::io_error;
 use super::signal::signal_main;

@@ -7,8 +7,8 @@
 use super::launch::{groups_in, limited_group, tolerate_absent};
 use super::{Container, ContainerError, ContainerSpec, Containerizer, SupervisorSpec};
 use crate::supervisor::SPEC_FILE;
+use headroom_agent_cgroups::Class;
 use headroom_agent_state::checkpoint::CheckpointError;
-use headroom_cgroups::Class;
 
 impl Containerizer {
     /// Moves a container to the class of `spec`, which otherwise differs only in amounts. After an

@@ -6,8 +6,8 @@
 use super::{ContainerSpec, Layout, docker};
 use crate::outputs::STREAMS;
 use headroom_agent_core::glob;
+use headroom_agent_fetcher::thinned;
 use headroom_archive::{Listing, Root, Selection};
-use headroom_fetcher::thinned;
 use headroom_linux::{safe_path, xattr};
 use std::{
     ffi::{CStr, OsStr},

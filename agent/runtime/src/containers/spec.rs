@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
+use headroom_agent_cgroups::{Class, Controller};
+use headroom_agent_fetcher::{Fetch, Uri};
 use headroom_archive::Selection;
-use headroom_cgroups::{Class, Controller};
-use headroom_fetcher::{Fetch, Uri};
 use headroom_types::names::name_error;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

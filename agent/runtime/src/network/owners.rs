@@ -1,7 +1,7 @@
 //! Tells the filter whose task each cgroup is.
 
 use headroom_agent_ebpf::network::MAX_OWNED_CGROUPS;
-use headroom_measure::probe::FilterPrograms;
+use headroom_agent_measure::probe::FilterPrograms;
 use headroom_tls::Fingerprint;
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,7 @@
 //! The filter in the real kernel. All listeners are the test's own, in its own network namespaces.
 
 use super::{NetworkFilter, NetworkPolicy, TaskOwner};
-use headroom_cgroups::{Class, Group};
+use headroom_agent_cgroups::{Class, Group};
 use headroom_network_testbed::{Testbed, bind_in, connect_from, run, send_from, socket_in};
 use headroom_server::task_access::open_to_tasks;
 use nix::sys::socket::{Backlog, SockaddrStorage, connect, listen};

@@ -3,7 +3,7 @@
 //! A supervisor stays outside the lent cgroup, where a freeze or a limit would delay kills. So the kernel's
 //! limits on lent work miss what it writes, and all supervisors of a spawner share one rate instead.
 
-use headroom_cgroups::GroupDir;
+use headroom_agent_cgroups::GroupDir;
 use headroom_linux::{clock::now, memory::shared_counter};
 use headroom_types::time::Time;
 use std::{

@@ -1,7 +1,7 @@
 //! Measures what a task holds on the disk, as `du` would, and by its open files.
 
+use headroom_agent_cgroups::ContainerCgroup;
 use headroom_agent_core::disk_space::Space;
-use headroom_cgroups::ContainerCgroup;
 use nix::{
     dir::Dir,
     fcntl::{AtFlags, OFlag},

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::Path;
 
-use headroom_cgroups::enter_lowest_priority;
+use headroom_agent_cgroups::enter_lowest_priority;
 use headroom_linux::{inherited, mount_api::unshare_mounts, safe_path, vfork::vfork};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, FcntlArg, OFlag, fcntl, open};

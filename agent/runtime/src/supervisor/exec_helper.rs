@@ -13,10 +13,10 @@ use std::path::{Component, Path};
 use std::process::{Command as Process, ExitCode};
 use std::sync::Arc;
 
+use headroom_agent_cgroups::Hierarchy;
+use headroom_agent_fetcher::thinned;
 use headroom_agent_state::checkpoint::{self, CheckpointError};
 use headroom_archive::{Listing, RESULT_PREFIX, Root, Selection, Unpacker};
-use headroom_cgroups::Hierarchy;
-use headroom_fetcher::thinned;
 use headroom_linux::log_line;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::stat::{Mode, fstat, umask};

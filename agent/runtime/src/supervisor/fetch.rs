@@ -7,8 +7,8 @@ use super::signals;
 use crate::containers::{ContainerSpec, Layout, SupervisorSpec, batch::container_of};
 use crate::inputs;
 use headroom_agent_core::{failure::StartFailure, full_disk};
+use headroom_agent_fetcher::Uri;
 use headroom_archive::Selection;
-use headroom_fetcher::Uri;
 use headroom_linux::log_line;
 use std::fs::File;
 use std::io::Write as _;
@@ -76,7 +76,7 @@ pub(super) fn become_fetcher(plan: &Plan<'_>, launch: &SupervisorSpec) -> ! {
             let fetch = launch.fetch.as_ref().ok_or_else(|| NO_SETTINGS.to_owned())?;
             // Standard error is the sandbox's file by now.
             let reported = |line: &str| log_line!("{line}");
-            headroom_fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
+            headroom_agent_fetcher::run(fetch, &launch.spec.uris, inputs, &launch.sandbox, reported)
                 .map_err(|error| StartFailure {
                     cause: full_disk::cause(&error),
                     message: error.to_string(),
@@ -140,7 +140,7 @@ impl TemporaryInputs {
             if let (Some(input), Ok(sandbox)) =
                 (inputs::open(layout, uri), layout.open_sandbox(&self.sandbox))
                 && let Err(error) =
-                    headroom_fetcher::remove_links(uri, &input, &sandbox, is_matched)
+                    headroom_agent_fetcher::remove_links(uri, &input, &sandbox, is_matched)
             {
                 log_line!("the links of {uri} stay in the sandbox: {error}");
             }
@@ -156,7 +156,7 @@ impl TemporaryInputs {
             uri.keep.extend_from_slice(&kept);
             if let (Some(input), Ok(sandbox)) =
                 (inputs::open(&layout, uri), layout.open_sandbox(&self.sandbox))
-                && let Err(error) = headroom_fetcher::remove_copies(uri, &input, &sandbox)
+                && let Err(error) = headroom_agent_fetcher::remove_copies(uri, &input, &sandbox)
             {
                 log_line!("the copy of {uri} stays in the sandbox: {error}");
             }

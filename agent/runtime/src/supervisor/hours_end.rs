@@ -4,9 +4,9 @@
 
 use super::{SPEC_FILE, SupervisorHandle};
 use crate::containers::{Layout, SupervisorSpec};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{local_lending::Restriction, status_update::Kill};
 use headroom_agent_state::checkpoint;
-use headroom_cgroups::Class;
 use headroom_linux::log_line;
 use std::{
     fs::{self, File},

@@ -20,12 +20,12 @@ use nix::unistd::Pid;
 use super::isolation::Namespaces;
 use crate::containers::SupervisorSpec;
 use crate::outputs::Pace;
+use headroom_agent_cgroups::{
+    CgroupError, Class, ContainerCgroup, Controller, Group, GroupDir, Hierarchy, MemoryPeak, Tree,
+};
 use headroom_agent_core::{
     exit::{FinalUsage, ProcessUsage},
     unavailable::Absence,
-};
-use headroom_cgroups::{
-    CgroupError, Class, ContainerCgroup, Controller, Group, GroupDir, Hierarchy, MemoryPeak, Tree,
 };
 use headroom_linux::{log_line, pidfd};
 use headroom_server::children;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use headroom_cgroups::Group;
+use headroom_agent_cgroups::Group;
 use headroom_linux::unix_socket::receive_with_descriptor;
 use nix::errno::Errno;
 use nix::sys::socket::{

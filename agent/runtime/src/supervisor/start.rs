@@ -9,8 +9,8 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use headroom_agent_cgroups::{CgroupError, Hierarchy};
 use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_cgroups::{CgroupError, Hierarchy};
 use headroom_linux::{inherited, log_line, pidfd, unix_socket::send_with_descriptor};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

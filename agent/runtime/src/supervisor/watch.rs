@@ -8,7 +8,7 @@ mod inputs;
 mod requirements;
 
 use crate::containers::Layout;
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
 use headroom_linux::{clock::now, log_line};
 use headroom_server::{clock::unix_ms, isolation_hint::follow_program};
 use headroom_types::time::Time;

@@ -2,7 +2,7 @@
 //! all writes happen on another thread.
 
 use crate::guard::gap::Gap;
-use headroom_cgroups::{CacheLimit, CacheUsage, CgroupError, Group, LimitValue};
+use headroom_agent_cgroups::{CacheLimit, CacheUsage, CgroupError, Group, LimitValue};
 use std::{io, sync::Arc};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tracing::warn;

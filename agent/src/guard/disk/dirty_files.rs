@@ -3,7 +3,7 @@
 //! The task can replace any name at any time. So a file is pinned with `O_PATH` before it is examined and
 //! opened, and no symbolic link is followed but those of /proc.
 
-use headroom_cgroups::Group;
+use headroom_agent_cgroups::Group;
 use std::{
     collections::BTreeSet,
     fs::{self, File, Metadata},

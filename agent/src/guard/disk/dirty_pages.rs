@@ -9,8 +9,8 @@ use super::{
     writeback::{self, Disks},
 };
 use crate::guard::gap::Gap;
+use headroom_agent_cgroups::Slice;
 use headroom_agent_core::guard::disk::pace::dirty_bound_bytes;
-use headroom_cgroups::Slice;
 use headroom_linux::{
     clock::now,
     cpu_list,

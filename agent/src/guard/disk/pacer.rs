@@ -6,8 +6,8 @@ use super::{
 };
 use crate::guard::gap::Gap;
 use headroom_agent_core::guard::disk::{Rate, pace::Pace};
+use headroom_agent_measure::probe::{Device, IoTotals};
 use headroom_linux::{clock::now, mutex::lock};
-use headroom_measure::probe::{Device, IoTotals};
 use headroom_types::time::Time;
 use std::{
     fs::File,

@@ -2,10 +2,10 @@
 
 use super::windows::amounts;
 use crate::guard::gap::Gap;
+use headroom_agent_cgroups::{FreezeReason, Group};
 use headroom_agent_core::guard::disk::{MAX_FREEZE, QUIET, Rate};
-use headroom_cgroups::{FreezeReason, Group};
+use headroom_agent_measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe};
 use headroom_linux::{clock::now, mutex::lock, parse::value_of};
-use headroom_measure::probe::{AccountId, Device, DeviceIo, IoKind, IoProbe};
 use headroom_types::time::Time;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -267,7 +267,7 @@ impl LentTasks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headroom_cgroups::Hierarchy;
+    use headroom_agent_cgroups::Hierarchy;
     use std::{fs, path::Path};
 
     /// Only the first of the two has a freezer.

@@ -2,7 +2,7 @@
 //! its queue is empty (`blk_throtl_init`).
 
 use crate::guard::gap::Gap;
-use headroom_cgroups::{IoLimit, Slice};
+use headroom_agent_cgroups::{IoLimit, Slice};
 use headroom_linux::mutex::lock;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,7 @@ use headroom_agent_core::guard::{
     disk::{Rate, WaitKind, Waits},
     latency::Bucket,
 };
-use headroom_measure::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
+use headroom_agent_measure::probe::{AccountId, Device, DeviceIo, IoClass, IoKind, IoProbe};
 use std::collections::BTreeMap;
 
 /// The bytes and requests of a difference of two counters.

@@ -1,7 +1,7 @@
 //! Names the owner of a cgroup that a kernel program has seen.
 
+use headroom_agent_cgroups::{Controller, Tree};
 use headroom_agent_core::owners::{OwnerKind, is_container_id, owner};
-use headroom_cgroups::{Controller, Tree};
 use headroom_linux::file::open_cgroup;
 use std::{
     fs::{self, File},

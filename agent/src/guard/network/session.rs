@@ -1,6 +1,7 @@
 //! Runs the controllers of both directions, from the start of lent traffic until it has stopped.
 
 use super::{interfaces::Interfaces, owner_name::owner_name};
+use headroom_agent_cgroups::{Class, Controller, Tree};
 use headroom_agent_core::guard::{
     ActiveLimit, Protection, Resource,
     network::{
@@ -8,9 +9,8 @@ use headroom_agent_core::guard::{
     },
 };
 use headroom_agent_ebpf::network::{PATHS, PEER_SLOTS, Pace, RECEIVED, SENT, SocketClass, Traffic};
-use headroom_cgroups::{Class, Controller, Tree};
+use headroom_agent_measure::probe::Pacing;
 use headroom_linux::{clock::now, mutex::lock};
-use headroom_measure::probe::Pacing;
 use headroom_types::time::Time;
 use std::{collections::BTreeSet, io, sync::Mutex, thread::sleep, time::Duration};
 use tracing::info;

@@ -1,9 +1,9 @@
 //! The guard in the real kernel, on a shaped link between two network namespaces.
 
 use super::NetworkGuard;
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::guard::Protection;
-use headroom_cgroups::Class;
-use headroom_measure::probe::{Probe, ProbeConfig};
+use headroom_agent_measure::probe::{Probe, ProbeConfig};
 use headroom_network_testbed::{Testbed, connect_from, run, socket_in};
 use std::{
     io::{self, Read as _},
@@ -183,8 +183,8 @@ fn datagrams_that_queue_in_the_node_are_limited() {
 #[test]
 fn an_owner_is_named_by_its_cgroup() {
     let Some(testbed) = Testbed::new("names") else { return };
-    let name = |group: &headroom_cgroups::Group| {
-        let id = group.inode(headroom_cgroups::Controller::Unified).expect("cgroup v2");
+    let name = |group: &headroom_agent_cgroups::Group| {
+        let id = group.inode(headroom_agent_cgroups::Controller::Unified).expect("cgroup v2");
         super::owner_name::owner_name(&testbed.tree, id)
     };
     assert_eq!(name(&testbed.task(Class::Guaranteed, "web")), "a guaranteed task");

@@ -3,14 +3,14 @@
 use super::{Pulls, process::StoreAccess};
 use crate::link::{connection, puller::Failure};
 use headroom_agent_core::failure::{FailureCause, StartFailure};
+use headroom_agent_runtime::{
+    containers::{ContainerSpec, ImageSpec},
+    inputs::RETRY,
+};
 use headroom_client::Allocators;
 use headroom_proto::{
     images::sha256_in,
     v1::{self as wire, await_image_response::State, node_images_client::NodeImagesClient},
-};
-use headroom_runtime::{
-    containers::{ContainerSpec, ImageSpec},
-    inputs::RETRY,
 };
 use headroom_server::store::{STALL_TIMEOUT, StoreError};
 use std::time::Instant;

@@ -5,8 +5,8 @@ use super::{
     process::{Done, StoreAccess, temporary},
 };
 use crate::link::puller::{Failure, Work};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::failure::StartFailure;
-use headroom_cgroups::Class;
 use headroom_client::Allocators;
 use headroom_linux::mutex::lock;
 use headroom_proto::v1::{self as wire, agent_message::Message as Up};

@@ -6,15 +6,15 @@ use crate::link::{
     puller::{Failure, Order, Report, Work},
     store_relay,
 };
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     full_disk,
 };
-use headroom_cgroups::Class;
+use headroom_agent_fetcher::image::Login;
+use headroom_agent_runtime::{containers::docker::credentials, supervisor::NOBODY};
 use headroom_client::Allocators;
-use headroom_fetcher::image::Login;
 use headroom_proto::v1 as wire;
-use headroom_runtime::{containers::docker::credentials, supervisor::NOBODY};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use std::io;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};

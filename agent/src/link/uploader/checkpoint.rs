@@ -3,8 +3,8 @@
 //! It takes all or nothing: a task that resumes without an output would append to an empty one, and succeed.
 
 use crate::link::freezes::Frozen;
+use headroom_agent_runtime::containers::{Layout, is_output};
 use headroom_archive::{CopyLimits, Listing, PackError, Root, Selection};
-use headroom_runtime::containers::{Layout, is_output};
 use std::{
     thread,
     time::{Duration, Instant},

@@ -1,8 +1,8 @@
 //! The names by which operators know containers, pods and users. Cgroups have only their numbers.
 
 use headroom_agent_core::owners::{Owner, OwnerKind, is_container_id, printable};
+use headroom_agent_runtime::containers::docker::Daemon;
 use headroom_linux::mutex::lock;
-use headroom_runtime::containers::docker::Daemon;
 use nix::unistd::{Uid, User};
 use serde::Deserialize;
 use std::{

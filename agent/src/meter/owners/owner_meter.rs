@@ -5,7 +5,7 @@ use headroom_agent_core::{
     owners::OwnerKind,
     usage::{Rates, Sample, milli_mib, rates},
 };
-use headroom_measure::{
+use headroom_agent_measure::{
     files::FileSample,
     io_meter::{IoMeter, IoSample, add_metrics, add_times},
     probe::{AccountId, Preemptor, Probe, SchedCounters, SchedKey, WaitHistogram},

@@ -2,11 +2,11 @@
 //! after a restart of the agent, is left to the periodic collection (`runtime/sandboxes`).
 
 use headroom_agent_core::disk_space::{Space, cleanup_level};
-use headroom_linux::removal::remove_tree;
-use headroom_runtime::{
+use headroom_agent_runtime::{
     containers::{Layout, free_and_floor, needs_cleanup},
     inputs,
 };
+use headroom_linux::removal::remove_tree;
 use std::{
     collections::VecDeque,
     io::ErrorKind,

@@ -5,6 +5,7 @@
 
 use super::finished::Finished;
 use crate::{config::Config, tasks::Message};
+use headroom_agent_cgroups::ContainerCgroup;
 use headroom_agent_core::{
     disk_space::{
         MIN_POLL_PAUSE, Space, cleanup_level, has_grown, poll_pause, scan_pause, victims,
@@ -12,13 +13,12 @@ use headroom_agent_core::{
     failure::FailureCause,
     status_update::Kill,
 };
-use headroom_cgroups::ContainerCgroup;
-use headroom_linux::{priority::enter_idle_io_class, removal::remove_tree};
-use headroom_runtime::{
+use headroom_agent_runtime::{
     caches::eviction::{self, InUse},
     containers::{Layout, batch::Sandboxes, free_and_floor, is_remote},
     sandbox::usage::{UNMEASURABLE, Usage, writable_layer},
 };
+use headroom_linux::{priority::enter_idle_io_class, removal::remove_tree};
 use headroom_types::task_status::{Eviction, Reason};
 use std::{
     collections::BTreeMap,

@@ -6,7 +6,7 @@
 use super::CallError;
 use crate::tasks::executors::peer::Peer;
 use axum::http::{HeaderMap, header};
-use headroom_cgroups::ContainerCgroup;
+use headroom_agent_cgroups::ContainerCgroup;
 use headroom_server::callers::canonical;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,7 +3,7 @@
 //!
 //! That also names programs to run as root in the image. They are not run: the links that they would make are mounted.
 
-use headroom_runtime::containers::{DRIVER_LIBRARIES, ImageMount};
+use headroom_agent_runtime::containers::{DRIVER_LIBRARIES, ImageMount};
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

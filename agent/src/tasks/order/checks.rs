@@ -2,8 +2,8 @@
 //! their results to the wire.
 
 use super::{OrderError, command_of};
+use headroom_agent_runtime::containers::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{Check, CheckKind, HealthCheck, Monitoring, Tolerance};
 
 /// Mesos: CheckInfo and HealthCheck in mesos.proto.
 const DELAY_MS: u64 = 15_000;

@@ -1,8 +1,8 @@
 //! Converts the container of a launch order.
 
 use super::OrderError;
+use headroom_agent_runtime::containers::{ImageSpec, docker};
 use headroom_proto::v1 as wire;
-use headroom_runtime::containers::{ImageSpec, docker};
 
 pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
     let wire::SandboxImage {

@@ -1,10 +1,10 @@
 //! Lent and isolated containers: all that a task can do elsewhere works in them too.
 
 use crate::support::{Bench, can_run, checked_by, exited, output, procs, shell, wait, wait_exit};
+use headroom_agent_cgroups::Class;
 use headroom_agent_core::exit::Outcome;
-use headroom_cgroups::Class;
-use headroom_fetcher::Uri;
-use headroom_runtime::{
+use headroom_agent_fetcher::Uri;
+use headroom_agent_runtime::{
     containers::{
         Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec,
         docker::Volume,

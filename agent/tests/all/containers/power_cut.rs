@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use headroom_agent_state::checkpoint;
-use headroom_cgroups::Class;
-use headroom_runtime::{
+use headroom_agent_cgroups::Class;
+use headroom_agent_runtime::{
     containers::{ContainerSpec, SupervisorSpec},
     supervisor::{SPEC_FILE, boot_id},
 };
+use headroom_agent_state::checkpoint;
 
 use crate::support::{Bench, can_run, shell, wait};
 
@@ -29,7 +29,7 @@ fn a_replay_keeps_a_promotion_and_a_new_size() {
         let text = fs::read_to_string(&log).expect("a log");
         fs::write(log, text.replace(&boot_id().expect("a boot"), "earlier")).expect("a log");
     }
-    headroom_runtime::write_ahead::replay(layout).expect("replay");
+    headroom_agent_runtime::write_ahead::replay(layout).expect("replay");
     let stored =
         checkpoint::load::<SupervisorSpec>(&container.dir().join(SPEC_FILE)).expect("readable");
     let stored = stored.expect("a specification").spec;

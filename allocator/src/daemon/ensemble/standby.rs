@@ -9,12 +9,12 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{any, get},
 };
+use headroom_allocator_mesos::paths::at;
 use headroom_allocator_service::{
     access::rights::rule_files::RuleFiles,
     convert::{mesos::master::VERSION, refusal::refuse},
     state::peers::{Election, Peers},
 };
-use headroom_mesos_api::paths::at;
 use std::net::SocketAddr;
 use tonic::{Status, service::Routes};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use headroom_cgroups::{Controller, Hierarchy};
+use headroom_agent_cgroups::{Controller, Hierarchy};
 use headroom_linux::block::{Device, layers};
 use nix::sys::statfs::{FUSE_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, statfs};
 

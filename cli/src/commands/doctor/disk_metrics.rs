@@ -1,6 +1,6 @@
 //! Whether the agent can measure block latency and fsync time here.
 
-use headroom_measure::probe::untimed_file_systems;
+use headroom_agent_measure::probe::untimed_file_systems;
 
 use super::{Finding, is_from};
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use headroom_cgroups::Hierarchy;
+use headroom_agent_cgroups::Hierarchy;
 
 use super::{BTF, Finding};
 

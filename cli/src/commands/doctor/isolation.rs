@@ -2,7 +2,7 @@
 
 use super::Finding;
 use headroom_agent::config::Config;
-use headroom_runtime::supervisor::{
+use headroom_agent_runtime::supervisor::{
     LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
 };
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path};

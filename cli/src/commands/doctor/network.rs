@@ -4,8 +4,8 @@ use headroom_agent::{
     config::{Config, Switch},
     guard::ports::PortGuard,
 };
-use headroom_cgroups::{Controller, Hierarchy};
-use headroom_runtime::network::NetworkFilter;
+use headroom_agent_cgroups::{Controller, Hierarchy};
+use headroom_agent_runtime::network::NetworkFilter;
 use nix::unistd::geteuid;
 
 use super::{Finding, is_from};

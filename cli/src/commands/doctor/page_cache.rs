@@ -1,7 +1,7 @@
 //! Whether the agent can keep lent work from evicting the owners' page cache.
 
 use super::Finding;
-use headroom_cgroups::{Controller, Hierarchy};
+use headroom_agent_cgroups::{Controller, Hierarchy};
 
 pub(super) fn check() -> Finding {
     let hierarchy = Hierarchy::detect();

@@ -8,9 +8,9 @@ use std::{
     process::Command,
 };
 
-use headroom_cgroups::{CgroupError, Hierarchy, Mode};
-use headroom_measure::probe::{CgroupLayout, Probe, ProbeConfig, SIGNAL_SCHED};
-use headroom_runtime::{containers::free_for_launch, sandbox::access};
+use headroom_agent_cgroups::{CgroupError, Hierarchy, Mode};
+use headroom_agent_measure::probe::{CgroupLayout, Probe, ProbeConfig, SIGNAL_SCHED};
+use headroom_agent_runtime::{containers::free_for_launch, sandbox::access};
 use nix::unistd::geteuid;
 
 use super::{Finding, nearest_existing};

@@ -22,6 +22,7 @@ use crate::{
     },
     user::{current_user, default_user},
 };
+use headroom_agent_runtime::containers::local_proof;
 use headroom_proto::{
     jobs::{JOB_TOKEN_VARIABLE, NO_LIMIT_MIB, RUN_PREFIX, in_directory},
     v1::{
@@ -29,7 +30,6 @@ use headroom_proto::{
         Resources, SubmitJobRequest, TaskInfo, Uri, Wanted,
     },
 };
-use headroom_runtime::containers::local_proof;
 use std::{
     collections::BTreeMap,
     env,

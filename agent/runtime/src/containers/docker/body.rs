@@ -7,7 +7,7 @@ use bollard::models::{
     ContainerCreateBody, DeviceRequest, HostConfig, HostConfigLogConfig, Mount, PortBinding,
     PortMap,
 };
-use headroom_cgroups::Class;
+use headroom_agent_cgroups::Class;
 use headroom_linux::memory::page_bytes;
 
 use super::options::text;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
-use headroom_cgroups::ContainerCgroup;
+use headroom_agent_cgroups::ContainerCgroup;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::time::{sleep, timeout};

@@ -6,7 +6,7 @@ use crate::containers::{
 };
 use crate::containers::{docker::DockerContext, layout::PRIVATE, nesting, volume};
 use crate::supervisor::{TaskUser, boot_id};
-use headroom_fetcher::Fetch;
+use headroom_agent_fetcher::Fetch;
 use headroom_linux::safe_path;
 use nix::unistd::{Gid, Uid};
 use std::os::unix::fs::symlink;
@@ -54,7 +54,7 @@ impl Containerizer {
         let user = ids_of(spec);
         let (uid, gid) = user.unwrap_or((Uid::effective(), Gid::effective()));
         if fetch.cache_bytes > 0 && spec.uris.iter().any(|uri| uri.cache) {
-            let dir = headroom_fetcher::user_dir(&self.layout.cache(), uid.as_raw());
+            let dir = headroom_agent_fetcher::user_dir(&self.layout.cache(), uid.as_raw());
             make_dir(&spec.id, &self.layout.cache(), PASSABLE)?;
             make_dir(&spec.id, &dir, PRIVATE)?;
             let given = volume::give(&dir, Some((uid, gid)));

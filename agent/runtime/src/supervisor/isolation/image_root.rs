@@ -8,7 +8,7 @@ use crate::{
     containers::{IMAGE_CHANGES_DIR, SupervisorSpec, WORKING_DIR_ATTRIBUTE},
     supervisor::{accounts, hosts, user::TaskUser},
 };
-use headroom_fetcher::{
+use headroom_agent_fetcher::{
     cache_entry::{self, CONTENT},
     image::OPAQUE,
 };

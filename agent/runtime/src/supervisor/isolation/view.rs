@@ -9,7 +9,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use headroom_fetcher::cache_entry::CONTENT;
+use headroom_agent_fetcher::cache_entry::CONTENT;
 use headroom_linux::mount_api::{
     attach, attach_at, can_isolate, clone_tree, clone_tree_at, set_read_only,
 };

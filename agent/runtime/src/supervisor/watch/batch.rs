@@ -17,8 +17,8 @@ use crate::{
         KILL_FILE, STARTING_FILE, confinement::Confinement, pipes::Pipes, processes::reap,
     },
 };
+use headroom_agent_cgroups::{Class, MemoryPeak};
 use headroom_agent_core::exit::{Exit, Outcome};
-use headroom_cgroups::{Class, MemoryPeak};
 use headroom_proto::jobs::BATCH_TIME;
 use headroom_server::clock::unix_ms;
 use std::{

@@ -10,7 +10,7 @@ use crate::{
     },
 };
 use headroom_agent_core::exit::Outcome;
-use headroom_fetcher::safe_create;
+use headroom_agent_fetcher::safe_create;
 use headroom_linux::log_line;
 use nix::sys::signal::{Signal, kill};
 use std::{

@@ -10,7 +10,7 @@ use crate::{
     },
 };
 use headroom_agent_core::{disk_space::Space, exit::Exit, failure::FailureCause};
-use headroom_fetcher::Uri;
+use headroom_agent_fetcher::Uri;
 use headroom_linux::{log_line, removal::remove_tree};
 use headroom_server::store::sha256;
 use std::path::Path;

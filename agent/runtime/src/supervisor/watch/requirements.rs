@@ -8,8 +8,8 @@ use crate::{
     supervisor::{ENVIRONMENT_FILE, child::become_task, plan::DEFAULT_PATH},
 };
 use headroom_agent_core::{exit::Outcome, failure::FailureCause};
+use headroom_agent_fetcher::cache_entry::CONTENT;
 use headroom_agent_state::checkpoint::{self, CheckpointError};
-use headroom_fetcher::cache_entry::CONTENT;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use serde_json::json;
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};

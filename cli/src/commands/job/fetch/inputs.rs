@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 
-use headroom_fetcher::{Fetch, Uri};
+use headroom_agent_fetcher::{Fetch, Uri};
 use headroom_proto::jobs::INPUT_SCHEME;
 use headroom_proto::v1::{GetJobRequest, JobSelector, ResultRequest};
 use serde_json::json;
@@ -47,7 +47,7 @@ pub(super) async fn fetch(
     }
     let settings = Fetch { task_bytes: u64::MAX, ..Fetch::default() };
     let unpacked = tokio::task::block_in_place(|| {
-        headroom_fetcher::run(&settings, &uris, files, &folder, |_| {})
+        headroom_agent_fetcher::run(&settings, &uris, files, &folder, |_| {})
     });
     unpacked.map_err(|error| refusal(format!("{error}; {} is incomplete", folder.display())))?;
     output.either(&json!({ "job": target.job.name, "folder": folder }), || {

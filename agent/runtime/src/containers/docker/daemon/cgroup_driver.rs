@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, SystemInfo};
-use headroom_cgroups::SliceUnit;
+use headroom_agent_cgroups::SliceUnit;
 use tokio::time::{sleep, timeout};
 
 use super::{Daemon, DockerError};

@@ -1,135 +1,12 @@
-//! Rules about the project as a whole that no compiler checks: who may depend on whom, where modules
-//! stand, and that links in documents lead somewhere.
+//! The documents agree with the project: their links and paths exist, and their limits are those of the code.
 
-mod circles;
-mod copies;
-mod layers;
-mod required_crates;
+use super::{files, none, read};
+use crate::workspace::root;
+use std::path::Path;
 
-use layers::LAYERS;
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
-
-/// What each crate may depend on among ours, without the prefix `headroom-`.
-const OURS: [(&str, &[&str]); 22] = [
-    (
-        "agent",
-        &["agent-core", "agent-ebpf", "allocator-core", "client", "mpi", "proto", "server", "tls"],
-    ),
-    ("agent-ebpf", &[]),
-    ("allocator", &["allocator-core", "client", "jobs", "proto", "server", "tls", "zookeeper"]),
-    ("crates/agent-core", &["allocator-core"]),
-    ("crates/allocator-core", &[]),
-    ("crates/client", &["proto", "tls", "zookeeper"]),
-    ("crates/compose", &["allocator-core", "proto"]),
-    ("crates/jobs", &["allocator-core"]),
-    ("crates/server", &["allocator-core", "proto", "tls"]),
-    ("crates/tls", &[]),
-    ("crates/trial", &["proto"]),
-    ("crates/zookeeper", &[]),
-    ("integrations/hadoop", &["client", "proto"]),
-    ("integrations/libmesos", &[]),
-    ("integrations/mpi", &["client", "proto", "server"]),
-    ("integrations/slurm", &["client", "jobs", "mpi", "proto", "server", "tls"]),
-    ("proto", &[]),
-    ("sim", &["agent-core", "allocator-core", "jobs"]),
-    ("sim/faults", &["agent-core", "allocator-core", "sim", "zookeeper"]),
-    ("sim/jobs", &["agent-core", "allocator", "allocator-core", "jobs", "proto", "sim"]),
-    ("tests", &["harness", "proto", "test-support", "tls"]),
-    ("tests/harness", &["test-support"]),
-];
-/// These do no I/O.
-const PURE_CRATES: [&str; 4] =
-    ["crates/agent-core", "crates/allocator-core", "crates/jobs", "crates/zookeeper"];
-/// All other crates that these four may use: neither tokio, nor sockets, files or clocks. `jiff` reads the
-/// system's time zones.
-const PURE: [&str; 12] = [
-    "base64",
-    "crc32fast",
-    "croner",
-    "humantime",
-    "jiff",
-    "percent-encoding",
-    "regex-lite",
-    "serde",
-    "serde_json",
-    "smallvec",
-    "thiserror",
-    "uuid",
-];
-/// Folders without our sources.
-const SKIPPED: [&str; 2] = ["target", "node_modules"];
+/// Documents name these modules of the allocator's core without their crate.
+const CORE_LAYERS: [&str; 4] = ["model", "policy", "gate", "machine"];
 const WIDTH: usize = 120;
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_owned()
-}
-
-/// Files of the project whose names end so, relative to its root.
-fn files(ending: &str) -> Vec<PathBuf> {
-    let (root, mut found, mut folders) = (root(), Vec::new(), vec![root()]);
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry")) {
-            let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-            if path.is_dir() && !name.starts_with('.') && !SKIPPED.contains(&name.as_str()) {
-                folders.push(path);
-            } else if name.ends_with(ending) {
-                found.push(path.strip_prefix(&root).expect("below the root").to_owned());
-            }
-        }
-    }
-    found.sort();
-    found
-}
-
-fn read(path: &Path) -> String {
-    fs::read_to_string(root().join(path)).expect("a text")
-}
-
-/// Fails with all errors at once.
-fn none(errors: &[String]) {
-    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
-}
-
-/// `tests/NAME/mod.rs` has to be: cargo would take `tests/NAME.rs` for a test.
-fn is_helper_of_tests(path: &Path) -> bool {
-    path.components().rev().nth(2).is_some_and(|folder| folder.as_os_str() == "tests")
-}
-
-#[test]
-fn modules_stand_beside_their_folders() {
-    let old = files(".rs").into_iter().filter(|path| path.ends_with("mod.rs"));
-    let old = old.filter(|path| !is_helper_of_tests(path));
-    let errors = old.map(|path| format!("{}: name it as its folder, beside it", path.display()));
-    none(&errors.collect::<Vec<_>>());
-}
-
-/// The names in one section of a Cargo.toml.
-fn dependencies(manifest: &str, section: &str) -> Vec<String> {
-    let lines = manifest.lines().skip_while(|line| *line != section).skip(1);
-    let lines = lines.take_while(|line| !line.starts_with('['));
-    lines.filter_map(|line| Some(line.split_once([' ', '.', '='])?.0.to_owned())).collect()
-}
-
-#[test]
-fn crates_depend_only_downwards() {
-    let mut errors = Vec::new();
-    for (name, allowed) in OURS {
-        let manifest = read(&Path::new(name).join("Cargo.toml"));
-        for dependency in dependencies(&manifest, "[dependencies]") {
-            let is_allowed = match dependency.strip_prefix("headroom-") {
-                Some(ours) => allowed.contains(&ours),
-                None => !PURE_CRATES.contains(&name) || PURE.contains(&dependency.as_str()),
-            };
-            if !is_allowed {
-                errors.push(format!("{name} must not depend on {dependency} (ARCHITECTURE.md)"));
-            }
-        }
-    }
-    none(&errors);
-}
 
 /// Prose of a document with its line numbers: no fenced blocks.
 fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
@@ -170,7 +47,7 @@ fn leads_somewhere(document: &Path, link: &str) -> bool {
 /// folders passes. A layer of the allocator's core stands for itself: `policy/fairness`.
 fn names_a_place(path: &str) -> bool {
     let Some((top, _)) = path.split_once('/') else { return true };
-    if LAYERS.iter().any(|(name, _)| *name == top) {
+    if CORE_LAYERS.contains(&top) {
         return names_a_place(&format!("crates/allocator-core/{path}"));
     }
     let is_path = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
@@ -282,7 +159,7 @@ fn documented_bounds_are_those_of_the_code() {
 #[test]
 fn the_openapi_description_has_exactly_the_served_paths() {
     let routes = ["jobs/http.rs", "members/sign_in.rs"]
-        .map(|file| read(&Path::new("allocator/src/api").join(file)));
+        .map(|file| read(&Path::new("allocator/api/src").join(file)));
     let description = read(Path::new("proto/src/gen/openapi.json"));
     let paths = |text: &str| {
         let paths = text.split('"').filter(|it| it.starts_with("/v1/") && !it.ends_with(".json"));
@@ -290,43 +167,4 @@ fn the_openapi_description_has_exactly_the_served_paths() {
     };
     assert!(paths(&description).contains("/v1/jobs"));
     assert_eq!(paths(&routes.concat()), paths(&description));
-}
-
-#[test]
-fn each_dependency_is_used() {
-    let sources = files(".rs");
-    let mut errors = Vec::new();
-    // The fuzz targets include sources of other crates.
-    for manifest in files("Cargo.toml").into_iter().filter(|it| !it.starts_with("tests/fuzz")) {
-        let package = manifest.parent().expect("a directory");
-        let code: String =
-            sources.iter().filter(|it| it.starts_with(package)).map(|it| read(it)).collect();
-        let names = ["[dependencies]", "[dev-dependencies]"]
-            .map(|it| dependencies(&read(&manifest), it))
-            .concat();
-        let is_used = |name: &&String| {
-            *name == "#" || code.contains(&format!("{}::", name.replace('-', "_")))
-        };
-        let unused = names.iter().filter(|name| !is_used(name));
-        errors.extend(unused.map(|name| format!("{}: nothing uses {name}", manifest.display())));
-    }
-    none(&errors);
-}
-
-/// `cargo xtask test` would not run them.
-#[test]
-fn there_are_no_doctests() {
-    let has_one = |path: &PathBuf| {
-        let text = read(path);
-        let fences = text
-            .lines()
-            .filter_map(|it| it.trim().strip_prefix("//")?.get(1..)?.strip_prefix(" ```"));
-        fences.step_by(2).any(|language| ["", "rust"].contains(&language))
-    };
-    none(&Vec::from_iter(
-        files(".rs")
-            .into_iter()
-            .filter(has_one)
-            .map(|it| format!("{}: make its example a test", it.display())),
-    ));
 }

@@ -15,8 +15,8 @@ const REQUIRED: [&str; 10] = [
     "tokio",
     "tonic",
 ];
-/// The sources of both daemons, of the command line and of the benchmarks.
-const USERS: [&str; 4] = ["agent/src", "allocator/src", "cli/src", "benches"];
+/// The sources of the product and of the benchmarks.
+const USERS: [&str; 5] = ["agent", "allocator", "benches", "cli", "crates"];
 
 /// Whether a source names an item of the crate outside of comments and tests.
 fn uses(source: &str, name: &str) -> bool {
