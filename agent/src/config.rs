@@ -16,9 +16,8 @@ use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
 use headroom_agent_fetcher::{Fetch, Proxies};
 use headroom_agent_measure::probe::DEFAULT_SLOTS;
 use headroom_agent_runtime::{
-    containers::{IsolationMode, Layout, docker},
+    containers::{IsolationMode, Layout, docker, output_files::Rotation},
     network::Subnet,
-    outputs::Rotation,
 };
 use headroom_client::discovery::{Allocators, settings_error};
 use headroom_server::log::Log;

@@ -39,7 +39,8 @@ use headroom_agent_cgroups::{Class, Controller, Mode, Owner, OwnerError, Tree};
 use headroom_agent_core::link::LinkSession;
 use headroom_agent_measure::probe::{CgroupLayout, Probe, ProbeConfig};
 use headroom_agent_runtime::{
-    containers::{ContainerError, Containerizer, docker},
+    containerizer::Containerizer,
+    containers::{ContainerError, docker},
     inspection,
     sandboxes::{self, SandboxCollector},
     write_ahead,

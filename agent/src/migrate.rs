@@ -14,9 +14,9 @@ mod documents;
 mod layout;
 
 use headroom_agent_runtime::{
-    containers::{ContainerError, Layout},
+    containers::{ContainerError, Layout, state_files::SPEC_FILE},
     sandboxes::gc::{all_sandboxes, dirs},
-    supervisor::{SPEC_FILE, SupervisorHandle},
+    supervisor::SupervisorHandle,
 };
 use headroom_agent_state::checkpoint::{self, CheckpointError};
 use serde_json::Value;

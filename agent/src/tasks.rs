@@ -49,8 +49,9 @@ use headroom_agent_core::{
     status_update::Kill,
     tasks::{Input, Now, Tasks},
 };
-use headroom_agent_runtime::containers::{
-    Container, ContainerError, Containerizer, Floors, IsolationPolicy, Remover, docker,
+use headroom_agent_runtime::{
+    containerizer::{Container, Containerizer},
+    containers::{ContainerError, Floors, IsolationPolicy, Remover, docker},
 };
 use headroom_linux::clock::now;
 use headroom_proto::v1 as wire;

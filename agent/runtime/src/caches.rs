@@ -13,15 +13,12 @@
 
 pub mod eviction;
 
-use crate::{
-    containers::{ContainerSpec, Layout},
-    supervisor::{TaskUser, boot_id},
-};
+use crate::containers::{ContainerSpec, Layout, user::TaskUser};
 use headroom_agent_fetcher::{
     cache_entry::{self, CONTENT},
     image::{self, ImageConfig, PulledImage},
 };
-use headroom_linux::safe_path;
+use headroom_linux::{boot::boot_id, safe_path};
 use headroom_proto::images::is_sha256;
 use headroom_server::store::ObjectId;
 use nix::{fcntl::OFlag, unistd::Uid};

@@ -1,34 +1,30 @@
-//! Containers: a command with its cgroup, its sandbox and its supervisor.
-//!
-//! Owns what a container is (spec, directories, validation) and starting it. What its supervisor
-//! runs, a process (`supervisor`) or a Docker container (`docker`), is all that differs. Does not
-//! decide what runs, and does not watch: the caller waits on the supervisor's pidfd.
+//! What a container is: its specification, its directories, and what it sees of its node. The containerizer starts it,
+//! and a supervisor runs it.
 
 pub mod batch;
 mod checks;
-mod discard;
-mod disk;
+pub(crate) mod disk;
 pub mod docker;
 mod error;
 mod image;
 mod isolation;
-mod launch;
-mod layout;
-mod nesting;
+pub(crate) mod layout;
+pub(crate) mod nesting;
 mod network_filter;
-mod process;
-mod promote;
+pub mod output_files;
 mod python_environment;
 mod remover;
 mod results;
 mod short_paths;
-pub mod signal;
-mod spec;
-mod status;
+pub(crate) mod spec;
+pub mod state_files;
+pub mod supervisor_error;
 mod temporary_dirs;
 pub mod time_file;
 mod unsaved_checkpoint;
-mod volume;
+#[allow(unsafe_code, reason = "it changes the groups of a single thread")]
+pub mod user;
+pub(crate) mod volume;
 
 pub use batch::BatchTask;
 pub use checks::{Check, CheckKind, HealthCheck, Monitoring, Tolerance, Warning};
@@ -39,13 +35,10 @@ pub use headroom_agent_core::disk_space::MIN_FREE_BYTES;
 pub use image::DRIVER_LIBRARIES;
 pub use isolation::{Isolation, IsolationMode, IsolationSettings, local_proof};
 pub use isolation::{IsolationPolicy, Launcher, Scope, private_dir};
-pub use launch::Containerizer;
 pub use layout::{LATEST, Layout};
 pub(crate) use nesting::outer_sandbox;
 pub use nesting::{Nesting, Outer, Shared};
 pub use network_filter::LazyNetworkFilter;
-pub use process::Container;
-pub use process::age_of;
 pub(crate) use python_environment::PythonEnvironment;
 pub use python_environment::Requirements;
 pub use remover::Remover;

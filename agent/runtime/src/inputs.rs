@@ -5,10 +5,7 @@
 
 pub mod checksum;
 
-use crate::{
-    containers::{Layout, SupervisorSpec},
-    supervisor::SPEC_FILE,
-};
+use crate::containers::{Layout, SupervisorSpec, state_files::SPEC_FILE};
 use headroom_agent_core::{
     disk_space::Space,
     failure::{FailureCause, StartFailure},

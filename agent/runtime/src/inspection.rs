@@ -5,13 +5,17 @@
 //! bring the document back.
 
 use crate::{
-    containers::Layout,
-    supervisor::{SPEC_FILE, SupervisorHandle, UPDATES_FILE, boot_id},
+    containers::{
+        Layout,
+        state_files::{SPEC_FILE, UPDATES_FILE},
+    },
+    supervisor::SupervisorHandle,
 };
 use headroom_agent_state::{
     checkpoint::{CheckpointError, load, state_file::examine},
     identity,
 };
+use headroom_linux::boot::boot_id;
 use serde::Deserialize;
 use std::{
     fs,

@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod caches;
+pub mod containerizer;
 pub mod containers;
 pub mod descriptors;
 pub mod exec_streams;

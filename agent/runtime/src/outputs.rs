@@ -13,22 +13,10 @@ pub(crate) use pace::{Pace, share_with_children};
 pub use series::numbered;
 pub use times::TimeReader;
 
-use crate::containers::Layout;
+use crate::containers::{Layout, output_files::STREAMS};
 use headroom_agent_state::checkpoint;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io, path::PathBuf};
-
-/// The names of the outputs.
-pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
-
-/// The size of the kept output.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rotation {
-    /// Maximum size of a file; 0 means no limit.
-    pub bytes: u64,
-    /// Maximum number of files per output: `stdout`, `stdout.1` and so on.
-    pub files: u32,
-}
 
 /// The offsets of a container's newest files, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,12 +1,16 @@
 //! Finds the containers of an earlier agent: running, ended, lost, or cut short in their launch.
 
 use crate::{
-    containers::{ContainerSpec, Layout, SupervisorSpec},
+    containers::{
+        ContainerSpec, Layout, SupervisorSpec,
+        state_files::{EXIT_FILE, SPEC_FILE, SUPERVISOR_FILE},
+    },
     descriptors,
-    supervisor::{EXIT_FILE, Identity, SPEC_FILE, SUPERVISOR_FILE, SupervisorHandle, boot_id},
+    supervisor::{Identity, SupervisorHandle},
 };
 use headroom_agent_core::exit::Exit;
 use headroom_agent_state::checkpoint::{CheckpointError, load_or_set_aside};
+use headroom_linux::boot::boot_id;
 use std::{
     fs, io,
     path::{Path, PathBuf},

@@ -17,7 +17,6 @@ mod checks;
 mod child;
 mod confinement;
 mod core_dumps;
-mod error;
 pub mod exec_helper;
 mod exit;
 mod fence;
@@ -41,13 +40,11 @@ mod signals;
 mod spawner;
 mod start;
 mod subcontainer;
-mod user;
 mod watch;
 
-pub use error::SupervisorError;
 pub use exit::KillRequest;
 pub use handle::SupervisorHandle;
-pub use identity::{Identity, boot_id};
+pub use identity::Identity;
 pub use isolation::{
     LANDLOCK_ABI_ABSTRACT_SOCKETS, LANDLOCK_ABI_SOCKET_FILES, can_isolate, landlock_abi,
 };
@@ -64,29 +61,3 @@ pub(crate) use hours_end::enforce_hours_end;
 pub use isolation::confine_helper;
 pub(crate) use pmi::Aborts;
 pub(crate) use processes::{LEFTOVER_TIMEOUT, Members};
-pub use user::{NOBODY, TaskUser};
-
-/// The container's specification, which the agent writes before it starts the supervisor.
-pub const SPEC_FILE: &str = "spec.json";
-/// The identity of the supervisor.
-pub const SUPERVISOR_FILE: &str = "supervisor.json";
-/// Exists until the task executes its program.
-pub const STARTING_FILE: &str = "starting";
-/// The request to end the task, with its grace period.
-pub const KILL_FILE: &str = "kill.json";
-/// Why the task is killed, for the agent that reports its exit.
-pub const KILL_REASON_FILE: &str = "kill_reason.json";
-/// A task's updates that its framework has not acknowledged.
-pub const UPDATES_FILE: &str = "status_updates.json";
-/// Exists once `headroom cp` has changed the sandbox. Its files are then no plain copy of the inputs.
-pub const COPIED_FILE: &str = "copied";
-/// The last results of the task's checks, if there are any.
-pub const CHECKS_FILE: &str = "checks.json";
-/// The settings of the task's image, for `headroom exec`.
-const IMAGE_FILE: &str = "image.json";
-/// The same for its Python environment.
-const ENVIRONMENT_FILE: &str = "environment.json";
-/// The end of the container.
-pub const EXIT_FILE: &str = "exit.json";
-/// The supervisor's own log.
-pub const LOG_FILE: &str = "supervisor.log";

@@ -15,12 +15,9 @@
 
 mod redo;
 
-use crate::{
-    containers::Layout,
-    supervisor::{SPEC_FILE, boot_id},
-};
+use crate::containers::{Layout, state_files::SPEC_FILE};
 use headroom_agent_state::checkpoint::{CheckpointError, state_file};
-use headroom_linux::mutex::lock;
+use headroom_linux::{boot::boot_id, mutex::lock};
 use redo::{Entry, Method, settle};
 use serde::Serialize;
 use std::{

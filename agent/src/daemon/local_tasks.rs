@@ -4,8 +4,11 @@ use crate::tasks::order;
 use headroom_agent_cgroups::Class;
 use headroom_agent_core::{order::StoredOrder, status_update::Kill};
 use headroom_agent_runtime::{
-    containers::{Layout, SupervisorSpec, age_of},
-    supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
+    containerizer::age_of,
+    containers::{
+        Layout, SupervisorSpec, state_files::SPEC_FILE, supervisor_error::SupervisorError,
+    },
+    supervisor::SupervisorHandle,
 };
 use headroom_agent_state::checkpoint::{self, CheckpointError};
 use std::{

@@ -8,8 +8,8 @@ use crate::guard::ports::ephemeral;
 use headroom_agent_cgroups::{CgroupError, Owner, OwnerError, Ownership, Tree};
 use headroom_agent_core::{local_lending::Restriction, status_update::Kill};
 use headroom_agent_runtime::{
-    containers::{Layout, private_dir},
-    supervisor::{SPEC_FILE, SupervisorError, SupervisorHandle},
+    containers::{Layout, private_dir, state_files::SPEC_FILE, supervisor_error::SupervisorError},
+    supervisor::SupervisorHandle,
 };
 use headroom_agent_state::{
     checkpoint::{self, CheckpointError},

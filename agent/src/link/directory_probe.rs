@@ -2,10 +2,8 @@
 
 use super::directory_identity;
 use crate::config::NodeAccess;
-use headroom_agent_runtime::{
-    containers::{IsolationPolicy, Launcher},
-    supervisor::{TaskUser, boot_id},
-};
+use headroom_agent_runtime::containers::{IsolationPolicy, Launcher, user::TaskUser};
+use headroom_linux::boot::boot_id;
 use headroom_proto::{
     jobs::MARKER_PREFIX,
     v1::{ClientDirectory, DirectoryAccess, FileChunk, ProbeDirectory},

@@ -14,9 +14,8 @@ use headroom_agent_core::{
     full_disk,
 };
 use headroom_agent_runtime::{
-    containers::{Layout, SupervisorSpec},
+    containers::{Layout, SupervisorSpec, state_files::SPEC_FILE},
     inputs::{DONE, IMAGE_OF, RETRY, checksum, with_socket},
-    supervisor::SPEC_FILE,
 };
 use headroom_agent_state::checkpoint;
 use headroom_client::discovery::Allocators;

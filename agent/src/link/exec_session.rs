@@ -8,9 +8,10 @@ use headroom_agent_runtime::{
         Layout, SupervisorSpec,
         batch::container_of,
         docker::{Daemon, DockerError},
+        state_files::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE},
     },
     exec_streams::Caller,
-    supervisor::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE, SupervisorHandle, exec_helper},
+    supervisor::{SupervisorHandle, exec_helper},
 };
 use headroom_agent_state::checkpoint;
 use headroom_archive::RESULT_PREFIX;

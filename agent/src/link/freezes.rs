@@ -13,9 +13,11 @@
 
 use headroom_agent_cgroups::{Class, ContainerCgroup, FreezeReason, Hierarchy, Tree};
 use headroom_agent_runtime::{
-    containers::{Layout, SupervisorSpec},
+    containers::{
+        Layout, SupervisorSpec,
+        state_files::{KILL_FILE, SPEC_FILE},
+    },
     inputs::with_socket,
-    supervisor::{KILL_FILE, SPEC_FILE},
 };
 use headroom_agent_state::checkpoint;
 use std::{

@@ -5,13 +5,14 @@
 
 use crate::link::exec_session;
 use headroom_agent_runtime::{
+    containerizer::signal::{SignalError, signal_main},
     containers::{
         Layout,
         batch::{container_of, shares_container},
-        signal::{SignalError, signal_main},
+        output_files::STREAMS,
+        state_files::EXIT_FILE,
     },
-    outputs::{Cuts, STREAMS, TimeReader, numbered},
-    supervisor::EXIT_FILE,
+    outputs::{Cuts, TimeReader, numbered},
 };
 use headroom_linux::safe_path;
 use headroom_proto::v1 as wire;

@@ -9,7 +9,7 @@ use headroom_agent_fetcher::{
         store::{Store, StoredImage},
     },
 };
-use headroom_agent_runtime::supervisor::{TaskUser, confine_helper};
+use headroom_agent_runtime::{containers::user::TaskUser, supervisor::confine_helper};
 use headroom_proto::images::sha256_in;
 use nix::sys::stat::{Mode, umask};
 use serde::{Deserialize, Serialize};

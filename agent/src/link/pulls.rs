@@ -25,8 +25,7 @@ use headroom_agent_runtime::{
         self, HeldImage,
         eviction::{self, InUse},
     },
-    containers::{ContainerSpec, ImageSpec, Layout, free_and_floor},
-    supervisor::TaskUser,
+    containers::{ContainerSpec, ImageSpec, Layout, free_and_floor, user::TaskUser},
 };
 use headroom_client::Allocators;
 use headroom_linux::mutex::lock;

@@ -2,9 +2,9 @@
 
 use super::{dirs, edit};
 use headroom_agent_core::{status_update::StatusUpdate, update_queue::UpdateQueue};
-use headroom_agent_runtime::{
-    containers::Layout,
-    supervisor::{SPEC_FILE, STARTING_FILE, UPDATES_FILE},
+use headroom_agent_runtime::containers::{
+    Layout,
+    state_files::{SPEC_FILE, STARTING_FILE, UPDATES_FILE},
 };
 use headroom_agent_state::checkpoint::{self, CheckpointError};
 use serde::Deserialize;

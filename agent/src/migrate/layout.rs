@@ -2,7 +2,7 @@
 //! state directory. Later agents have moved those, and left links in their place.
 
 use super::{dirs, edit};
-use headroom_agent_runtime::{containers::Layout, supervisor::SPEC_FILE};
+use headroom_agent_runtime::containers::{Layout, state_files::SPEC_FILE};
 use headroom_agent_state::{checkpoint::CheckpointError, identity};
 use std::{
     fs, io,

@@ -7,10 +7,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     tasks::{Action, End, Input, JournalEntry},
 };
-use headroom_agent_runtime::{
-    containers::{Container, destroy_volume},
-    peers,
-};
+use headroom_agent_runtime::{containerizer::Container, containers::destroy_volume, peers};
 use headroom_proto::v1 as wire;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;

@@ -7,7 +7,7 @@ use crate::{
     tasks::gpus::{GpuRequest, UsageByProcess},
 };
 use headroom_agent_core::{status_update::Kill, task::Task, tasks::Input};
-use headroom_agent_runtime::containers::Container;
+use headroom_agent_runtime::containerizer::Container;
 use headroom_types::{report::GpuUsage, task_status::Reason};
 
 impl TaskManager {

@@ -3,7 +3,7 @@
 use super::TaskManager;
 use crate::tasks::order;
 use headroom_agent_core::task::Place;
-use headroom_agent_runtime::containers::Container;
+use headroom_agent_runtime::containerizer::Container;
 use headroom_proto::v1::{self as wire, held_task::Kind};
 use prost::Message as _;
 

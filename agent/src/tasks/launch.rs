@@ -24,10 +24,11 @@ use headroom_agent_core::{
     tasks::Input,
 };
 use headroom_agent_runtime::{
+    containerizer::Container,
     containers::{
-        Command, Container, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
+        Command, ContainerError, ContainerSpec, Nesting, Outer, Shared, docker::Network,
+        user::TaskUser,
     },
-    supervisor::TaskUser,
 };
 use headroom_proto::{mesos::v1::TaskInfo, v1 as wire};
 use headroom_types::task_status::{Reason, TaskState};

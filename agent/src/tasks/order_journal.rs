@@ -8,8 +8,9 @@
 //! ends all tasks of the node, and the allocator repeats unconfirmed orders.
 
 use crate::tasks::message::Message;
-use headroom_agent_runtime::{containers::Layout, supervisor::boot_id};
+use headroom_agent_runtime::containers::Layout;
 use headroom_agent_state::checkpoint;
+use headroom_linux::boot::boot_id;
 use headroom_proto::v1 as wire;
 use prost::Message as _;
 use std::{

@@ -3,7 +3,10 @@
 use super::TaskManager;
 use headroom_agent_cgroups::{Class, ContainerCgroup};
 use headroom_agent_core::{status_update::Kill, tasks::Input};
-use headroom_agent_runtime::containers::{Container, ContainerError, ContainerSpec, Containerizer};
+use headroom_agent_runtime::{
+    containerizer::{Container, Containerizer},
+    containers::{ContainerError, ContainerSpec},
+};
 
 impl TaskManager {
     /// Stores the reason if the meter has killed the task. Until then only its cgroup has it.

@@ -20,7 +20,8 @@ use headroom_agent_core::{
     tasks::Input,
 };
 use headroom_agent_runtime::{
-    containers::{Container, ContainerError},
+    containerizer::Container,
+    containers::ContainerError,
     recovery::{Condition, Recovered},
 };
 use headroom_types::task_status::Reason;

@@ -7,7 +7,7 @@ use headroom_agent_core::{
     task::{Place, Task},
     termination::EndCause,
 };
-use headroom_agent_runtime::containers::{Container, batch};
+use headroom_agent_runtime::{containerizer::Container, containers::batch};
 use headroom_proto::v1 as wire;
 use headroom_types::{
     resources::MIB,

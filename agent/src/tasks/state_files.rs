@@ -7,7 +7,7 @@ use headroom_agent_core::{
     update_queue::UpdateQueue,
 };
 use headroom_agent_runtime::{
-    supervisor::{KILL_REASON_FILE, UPDATES_FILE},
+    containers::state_files::{KILL_REASON_FILE, UPDATES_FILE},
     write_ahead::WriteAhead,
 };
 use headroom_agent_state::checkpoint::{self, CheckpointError};

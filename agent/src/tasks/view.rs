@@ -4,7 +4,7 @@ use super::{TaskManager, reports::status_out};
 use crate::tasks::order;
 use headroom_agent_cgroups::{Class, ContainerCgroup};
 use headroom_agent_core::task::{Place, Task};
-use headroom_agent_runtime::containers::{Command, Container};
+use headroom_agent_runtime::{containerizer::Container, containers::Command};
 use headroom_proto::v1 as wire;
 use headroom_types::task_status::TaskState;
 use std::{

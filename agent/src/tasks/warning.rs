@@ -3,7 +3,10 @@
 use super::{Message, TaskManager};
 use crate::meter;
 use headroom_agent_core::status_update::Kill;
-use headroom_agent_runtime::containers::{Container, Monitoring, Warning};
+use headroom_agent_runtime::{
+    containerizer::Container,
+    containers::{Monitoring, Warning},
+};
 use headroom_proto::v1 as wire;
 use headroom_types::task_status::Reason;
 use std::{

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 use headroom_agent_core::{status_update::Checked, termination::EndCause};
-use headroom_agent_runtime::containers::{
-    Check, CheckKind, Command, Container, ContainerSpec, HealthCheck, Monitoring,
+use headroom_agent_runtime::{
+    containerizer::Container,
+    containers::{Check, CheckKind, Command, ContainerSpec, HealthCheck, Monitoring},
 };
 use headroom_types::task_status::CheckResult;
 

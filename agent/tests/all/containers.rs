@@ -5,7 +5,8 @@ mod power_cut;
 use crate::support;
 use headroom_agent_cgroups::{Class, Controller};
 use headroom_agent_runtime::{
-    containers::{Command, Container, ContainerError, ContainerSpec},
+    containerizer::Container,
+    containers::{Command, ContainerError, ContainerSpec},
     recovery::Condition,
     supervisor::SupervisorHandle,
 };
@@ -287,7 +288,7 @@ fn a_launch_that_was_cut_short_leaves_nothing() {
     let earlier = container.dir().with_file_name("of an earlier boot");
     copy(container.dir(), &earlier);
     let spec = std::fs::read_to_string(earlier.join("spec.json")).expect("a description");
-    let boot = headroom_agent_runtime::supervisor::boot_id().expect("a boot");
+    let boot = headroom_linux::boot::boot_id().expect("a boot");
     std::fs::write(earlier.join("spec.json"), spec.replace(&boot, "another")).expect("written");
 
     let found = bench.containers.recover().expect("recover");

@@ -17,7 +17,7 @@ use headroom_agent::{
         executors::{self, TOKEN_VARIABLE},
     },
 };
-use headroom_agent_runtime::supervisor::STARTING_FILE;
+use headroom_agent_runtime::containers::state_files::STARTING_FILE;
 use headroom_client::discovery::Allocators;
 use headroom_proto::{
     mesos::v1 as mesos,

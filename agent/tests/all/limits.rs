@@ -2,11 +2,12 @@
 
 use crate::support;
 use headroom_agent_runtime::{
+    containerizer::{Container, Containerizer},
     containers::{
-        Container, ContainerError, ContainerSpec, Containerizer, Layout, SupervisorCgroup,
-        SupervisorSpec,
+        ContainerError, ContainerSpec, Layout, SupervisorCgroup, SupervisorSpec,
+        supervisor_error::SupervisorError,
     },
-    supervisor::{KillRequest, Spawner, SupervisorError},
+    supervisor::{KillRequest, Spawner},
 };
 use headroom_agent_state::checkpoint::{self, CheckpointError};
 use headroom_test_support::skip;

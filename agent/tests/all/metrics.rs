@@ -8,7 +8,7 @@ use std::{
 use crate::support::{Bench, can_run, output, procs, shell, wait, wait_exit};
 use headroom_agent_core::usage::{Sample, rates};
 use headroom_agent_measure::files::{Cadence, Choice, Reader, TaskFiles, TaskSampler};
-use headroom_agent_runtime::containers::Container;
+use headroom_agent_runtime::containerizer::Container;
 use headroom_types::time::Time;
 use nix::{
     sys::signal::{Signal, kill},

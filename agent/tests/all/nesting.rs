@@ -7,7 +7,8 @@ use crate::support::{Bench, can_run, exited, output, procs, shell, wait, wait_ex
 use headroom_agent_cgroups::Controller;
 use headroom_agent_core::exit::Outcome;
 use headroom_agent_runtime::{
-    containers::{Command, Container, ContainerSpec, Nesting, Outer},
+    containerizer::Container,
+    containers::{Command, ContainerSpec, Nesting, Outer},
     recovery::Condition,
 };
 

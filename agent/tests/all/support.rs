@@ -2,11 +2,11 @@
 
 use headroom_agent_cgroups::{Class, Hierarchy, Tree};
 use headroom_agent_runtime::{
+    containerizer::{Container, Containerizer},
     containers::{
-        Check, CheckKind, Command, Container, ContainerSpec, Containerizer, Layout, Monitoring,
-        Nesting,
+        Check, CheckKind, Command, ContainerSpec, Layout, Monitoring, Nesting,
+        output_files::Rotation,
     },
-    outputs::Rotation,
 };
 use headroom_test_support::skip;
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! The job API: `headroom.v1.Jobs`, and the same as JSON over HTTP.
 
-pub mod admission;
 mod control;
 pub mod http;
 mod images;
@@ -25,10 +24,7 @@ use headroom_allocator_service::{
     jobs::records::job_out,
 };
 use headroom_authorization::Thing;
-use headroom_jobs::{
-    engine::{ResolveError, Selected},
-    job::Job,
-};
+use headroom_jobs::{engine::Selected, job::Job};
 use headroom_proto::v1::{self, allocator_message::Message, jobs_server::Jobs};
 use headroom_server::log::AUDIT;
 use tonic::{Request, Response, Status};
@@ -50,15 +46,6 @@ pub struct JobService {
     pub slurm_partition: Option<Partition>,
     pub slurm_aliases: v1::SlurmAliases,
     pub first_node_only_lends: bool,
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
-pub fn unresolved(error: ResolveError) -> Status {
-    match error {
-        ResolveError::Unknown(_) => Status::not_found(error.to_string()),
-        ResolveError::OfOther { .. } => Status::failed_precondition(error.to_string()),
-        ResolveError::Ambiguous { .. } => Status::invalid_argument(error.to_string()),
-    }
 }
 
 impl JobService {

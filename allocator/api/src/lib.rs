@@ -3,10 +3,12 @@
 // These macros panic if the write fails, as it does on a full disk.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+pub mod admission;
 pub mod agents;
 pub mod events;
 pub mod frameworks;
 pub mod images;
+pub mod job_errors;
 pub mod jobs;
 pub mod limits;
 pub mod members;

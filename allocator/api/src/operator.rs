@@ -206,7 +206,7 @@ impl Operator for OperatorService {
         request: Request<v1::CompareJobRequest>,
     ) -> Result<Response<v1::CompareJobResponse>, Status> {
         let rights = Rights::of(&request)?;
-        crate::jobs::admission::compare(&self.driver, &rights, request.into_inner())
+        crate::admission::compare(&self.driver, &rights, request.into_inner())
             .await
             .map(Response::new)
     }

@@ -2,6 +2,7 @@
 
 pub mod listeners;
 pub mod rights;
+pub mod rule_files;
 pub mod standby_keys;
 pub(crate) mod unauthenticated;
 

@@ -1,7 +1,6 @@
 //! What the allocator stores and remembers, and its place in the election.
 
 pub mod bucket;
-pub mod candidacy;
 pub(crate) mod ensemble_acls;
 pub mod history;
 pub mod lease;

@@ -44,10 +44,9 @@ use headroom_allocator_service::{
     config::Config,
     migrate::MigrationSettings,
     state::{
-        candidacy::Candidacy,
         lease::Lease,
         peers::{Election, Peers},
-        registry::{Begun, Ensemble, RegistryError},
+        registry::{Begun, Ensemble, RegistryError, candidacy::Candidacy},
     },
 };
 use headroom_client::discovery::EnsembleUrl;

@@ -196,7 +196,7 @@ pub(crate) async fn lead(
     jobs.spawn(async { _ = pools.steer().await });
     tokio::spawn(members::part_with(driver.clone(), socket.table.clone()));
     let rights = Settings::new(config.docker_socket.clone(), driver.clone(), Arc::clone(socket));
-    jobs.spawn(headroom_allocator_api::jobs::admission::serve(
+    jobs.spawn(headroom_allocator_api::admission::serve(
         requests,
         driver.clone(),
         directory.clone(),

@@ -8,7 +8,7 @@ use axum::{
     Json,
     extract::{Extension, Query, State},
 };
-use headroom_allocator_api::jobs::unresolved;
+use headroom_allocator_api::job_errors::unresolved;
 use headroom_allocator_core::machine;
 use headroom_allocator_service::{
     access::rights::{Rights, owners::Owned},

@@ -34,6 +34,7 @@ pub mod node;
 pub mod offer;
 pub(crate) mod offer_responses;
 pub(crate) mod offered_resources;
+pub(crate) mod order;
 pub mod pattern;
 pub(crate) mod peaks;
 pub(crate) mod pending_reconciliation;

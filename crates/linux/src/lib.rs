@@ -3,6 +3,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod block;
+pub mod boot;
 pub mod bpf;
 pub mod clock;
 pub mod cpu_list;

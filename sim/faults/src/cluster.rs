@@ -13,6 +13,7 @@ mod clock;
 mod connection;
 mod disk;
 mod ensemble;
+pub(crate) mod ensemble_line;
 mod environment;
 mod events;
 mod fault;

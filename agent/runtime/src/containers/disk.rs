@@ -18,7 +18,7 @@ use crate::descriptors;
 pub const MIN_FREE_INODES: u64 = 128;
 
 /// Fails if a launch would endanger the checkpoints of running tasks.
-pub(super) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
+pub(crate) fn check(id: &str, state: &Path) -> Result<(), ContainerError> {
     let found = statvfs(state).map_err(|errno| ContainerError::Io {
         id: id.to_owned(),
         path: state.to_owned(),

@@ -86,7 +86,7 @@ pub struct DockerContext {
 }
 
 impl DockerContext {
-    pub(super) fn new(settings: &Settings, state: &Path, volumes: Vec<(PathBuf, String)>) -> Self {
+    pub(crate) fn new(settings: &Settings, state: &Path, volumes: Vec<(PathBuf, String)>) -> Self {
         let Settings { socket, config } = settings.clone();
         DockerContext { socket, config, owner: body::owner(state), volumes }
     }
@@ -96,7 +96,7 @@ impl DockerContext {
 const DEFAULT_CPU_SHARES: u32 = 1024;
 
 impl super::ContainerSpec {
-    pub(super) fn docker_options(&self) -> Option<&Options> {
+    pub(crate) fn docker_options(&self) -> Option<&Options> {
         self.docker.as_ref()?.options.as_ref()
     }
 

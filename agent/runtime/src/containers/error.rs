@@ -8,7 +8,7 @@ use headroom_agent_state::checkpoint::CheckpointError;
 use thiserror::Error;
 
 use super::SpecError;
-use crate::supervisor::SupervisorError;
+use crate::containers::supervisor_error::SupervisorError;
 
 /// A failed operation on a container.
 #[derive(Debug, Error)]

@@ -11,7 +11,7 @@ pub use scope::{Launcher, Scope};
 pub use settings::{IsolationMode, IsolationSettings};
 
 use super::{ContainerSpec, Layout, batch::container_of};
-use crate::supervisor::TaskUser;
+use crate::containers::user::TaskUser;
 use headroom_agent_cgroups::Class;
 use headroom_proto::jobs::{GRANTS_VARIABLE, HOME_GRANTS_VARIABLE};
 use headroom_server::{

@@ -17,7 +17,7 @@ use super::ContainerSpec;
 /// The name in `runs` that leads to the newest one.
 pub const LATEST: &str = "latest";
 /// The mode of directories that only the agent looks into.
-pub(super) const PRIVATE: u32 = 0o700;
+pub(crate) const PRIVATE: u32 = 0o700;
 /// The containers that are set aside at most.
 const MAX_QUARANTINED: usize = 100;
 

@@ -95,7 +95,7 @@ impl ContainerSpec {
     }
 
     /// Creates the container's cgroup without limits.
-    pub(super) fn make_group(&self, tree: &Tree) -> Result<ContainerCgroup, CgroupError> {
+    pub(crate) fn make_group(&self, tree: &Tree) -> Result<ContainerCgroup, CgroupError> {
         match &self.nesting {
             Nesting::Alone => tree.container(self.class, &self.id),
             Nesting::Outer => tree.outer(self.class, &self.id),
@@ -124,7 +124,7 @@ impl Layout {
     }
 
     /// The sandbox of a container whose specification is missing.
-    pub(super) fn find_sandbox(&self, id: &str) -> Option<PathBuf> {
+    pub(crate) fn find_sandbox(&self, id: &str) -> Option<PathBuf> {
         let frameworks = entries(&self.slaves());
         let frameworks = frameworks.iter().flat_map(|agent| entries(&agent.join("frameworks")));
         let executors = frameworks.flat_map(|framework| entries(&framework.join("executors")));
@@ -161,7 +161,7 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Links `tasks/<task>` in the outer sandbox to the inner sandbox.
-pub(super) fn link_task(sandbox: &Path, spec: &ContainerSpec) -> io::Result<()> {
+pub(crate) fn link_task(sandbox: &Path, spec: &ContainerSpec) -> io::Result<()> {
     let outer = sandbox.ancestors().nth(2).ok_or(io::ErrorKind::InvalidInput)?;
     let (tasks, target) = (outer.join(TASKS), Path::new("..").join(CONTAINERS).join(&spec.id));
     let (link, new) = (tasks.join(&spec.task), tasks.join(format!(".{}", spec.id)));
@@ -171,11 +171,11 @@ pub(super) fn link_task(sandbox: &Path, spec: &ContainerSpec) -> io::Result<()> 
 }
 
 /// The directory in an outer sandbox with links to the tasks' sandboxes.
-pub(super) fn tasks_dir(outer: &Path) -> PathBuf {
+pub(crate) fn tasks_dir(outer: &Path) -> PathBuf {
     outer.join(TASKS)
 }
 
 /// The directory in an outer sandbox with the inner sandboxes.
-pub(super) fn containers_dir(outer: &Path) -> PathBuf {
+pub(crate) fn containers_dir(outer: &Path) -> PathBuf {
     outer.join(CONTAINERS)
 }

@@ -1,7 +1,8 @@
 //! Gives isolated containers their [`NetworkFilter`], before their first process exists.
 
-use super::{Container, ContainerError, ContainerSpec, Containerizer};
+use super::{ContainerError, ContainerSpec};
 use crate::{
+    containerizer::{Container, Containerizer},
     containers::isolation::Scope,
     network::{NetworkFilter, NetworkPolicy, TaskOwner},
 };
@@ -87,7 +88,7 @@ impl Containerizer {
     }
 
     /// Attaches the filter if the container is isolated. It stays so after a promotion.
-    pub(super) fn filter_network(
+    pub(crate) fn filter_network(
         &self,
         spec: &ContainerSpec,
         cgroup: Option<&ContainerCgroup>,

@@ -4,7 +4,7 @@
 //! power cut has damaged the list, all files count as results.
 
 use super::{ContainerSpec, Layout, docker};
-use crate::outputs::STREAMS;
+use crate::containers::output_files::STREAMS;
 use headroom_agent_core::glob;
 use headroom_agent_fetcher::thinned;
 use headroom_archive::{Listing, Root, Selection};
@@ -26,7 +26,7 @@ const MAX_LINKED_PATHS: usize = 1_000;
 pub const WORKING_DIR_ATTRIBUTE: &CStr = c"user.headroom.workdir";
 
 impl Layout {
-    pub(super) fn declare_results(&self, spec: &ContainerSpec) -> io::Result<()> {
+    pub(crate) fn declare_results(&self, spec: &ContainerSpec) -> io::Result<()> {
         self.declare_checkpoint(spec)?;
         if spec.results().is_empty() && !spec.uris.iter().any(|uri| uri.temporary) {
             return Ok(());

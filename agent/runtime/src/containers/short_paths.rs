@@ -13,7 +13,7 @@ const ID_BYTES: usize = 8;
 
 impl Layout {
     /// `<state>/s`.
-    pub(super) fn short_ways(&self) -> PathBuf {
+    pub(crate) fn short_ways(&self) -> PathBuf {
         self.state().join("s")
     }
 
@@ -29,7 +29,7 @@ impl Layout {
     }
 
     /// Removes the link after the container's end, if it is not another one's.
-    pub(super) fn remove_short_way(&self, id: &str, sandbox: &Path) {
+    pub(crate) fn remove_short_way(&self, id: &str, sandbox: &Path) {
         let way = self.short_way(id);
         // It leads nowhere if the state directory was moved.
         if fs::read_link(&way).is_ok_and(|target| target == sandbox || !way.exists()) {

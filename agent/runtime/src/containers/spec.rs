@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use super::docker::{DockerContext, DockerSpec, Volume};
 use super::{CheckKind, Isolation, LATEST, Monitoring, Nesting, VolumeSpec};
-use crate::outputs::Rotation;
+use crate::containers::output_files::Rotation;
 
 /// What to run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -477,11 +477,11 @@ fn check_cpus(what: &'static str, cpus: f64, above_zero: bool) -> Result<(), Spe
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::containers::Outer;
 
-    pub(in crate::containers) fn spec() -> ContainerSpec {
+    pub(crate) fn spec() -> ContainerSpec {
         ContainerSpec {
             id: "c1".into(),
             agent: "a1".into(),

@@ -59,7 +59,7 @@ impl Layout {
 
 /// Makes a container's volumes where they are not there yet; returns where they are, and where the
 /// container sees them from its sandbox.
-pub(super) fn make_all(
+pub(crate) fn make_all(
     layout: &Layout,
     spec: &ContainerSpec,
     user: Option<(Uid, Gid)>,
@@ -98,7 +98,7 @@ pub(super) fn make_all(
 }
 
 /// Makes a container's volumes where they are not there yet, and links them into its sandbox.
-pub(super) fn link(
+pub(crate) fn link(
     layout: &Layout,
     spec: &ContainerSpec,
     sandbox: &Path,
@@ -184,7 +184,7 @@ fn make(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
 }
 
 /// Without root, everything stays the agent's.
-pub(super) fn give(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
+pub(crate) fn give(dir: &Path, user: Option<(Uid, Gid)>) -> io::Result<()> {
     match user.filter(|_| is_root()) {
         Some((uid, gid)) => chown(dir, Some(uid.as_raw()), Some(gid.as_raw())),
         None => Ok(()),

@@ -9,11 +9,11 @@
 //! and none if it would then be a part of a result.
 
 use super::{
-    Cuts, Pace, Rotation,
+    Cuts, Pace,
     series::{Access, Series},
     times::TimeWriter,
 };
-use crate::containers::{Layout, SupervisorSpec, batch::shares_container};
+use crate::containers::{Layout, SupervisorSpec, batch::shares_container, output_files::Rotation};
 use headroom_agent_state::checkpoint;
 use headroom_linux::{log_line, priority::in_idle_io_class};
 use headroom_server::clock::unix_ms;

@@ -1,8 +1,7 @@
 //! Notices when the wall clock leaps. The ages of sandboxes are measured by it, and a wrong date must
 //! not delete them.
 
-use crate::supervisor::boot_id;
-use headroom_linux::clock;
+use headroom_linux::{boot::boot_id, clock};
 use serde::{Deserialize, Serialize};
 
 /// Smaller corrections of the clock are part of the age.

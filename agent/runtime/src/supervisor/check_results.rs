@@ -11,8 +11,7 @@ use headroom_agent_state::checkpoint;
 use headroom_linux::log_line;
 use headroom_types::task_status::CheckResult;
 
-use super::CHECKS_FILE;
-use crate::containers::{Check, HealthCheck, Monitoring, Tolerance};
+use crate::containers::{Check, HealthCheck, Monitoring, Tolerance, state_files::CHECKS_FILE};
 
 /// The results of all checks of one task.
 #[derive(Debug)]

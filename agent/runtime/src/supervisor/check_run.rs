@@ -22,8 +22,7 @@ use super::child::become_task;
 use super::plan::Plan;
 use super::processes::Members;
 use super::signals;
-use super::user::TaskUser;
-use crate::containers::{Check, CheckKind, SupervisorSpec};
+use crate::containers::{Check, CheckKind, SupervisorSpec, user::TaskUser};
 
 /// Time limit of checks without one: a day.
 const FOR_EVER: Duration = Duration::from_secs(86_400);

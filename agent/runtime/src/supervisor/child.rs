@@ -24,8 +24,7 @@ use super::image_mounts::{MountError, Trees};
 use super::mounts::{MountView, mount_all, try_to_replace};
 use super::plan::Plan;
 use super::signals;
-use super::user::TaskUser;
-use crate::sandbox::access;
+use crate::{containers::user::TaskUser, sandbox::access};
 
 /// What a shell answers for a program that does not exist, and for one that cannot be executed. It stands
 /// before the message, as one byte.

@@ -30,10 +30,13 @@ use super::isolation::Namespaces;
 use super::plan::{DEFAULT_PATH, Plan};
 use super::processes::{Members, open_groups};
 use super::spawner::SUBCOMMAND;
-use super::{
-    ENVIRONMENT_FILE, IMAGE_FILE, SPEC_FILE, SupervisorError, SupervisorHandle, TaskUser, forward,
+use super::{SupervisorHandle, forward};
+use crate::containers::{
+    Command, Layout, SupervisorSpec,
+    state_files::{ENVIRONMENT_FILE, IMAGE_FILE, SPEC_FILE},
+    supervisor_error::SupervisorError,
+    user::TaskUser,
 };
-use crate::containers::{Command, Layout, SupervisorSpec};
 
 /// Followed by the directory of the container's documents, TERM or nothing, a user or nothing, and the command.
 pub const ENTER: &str = "--enter";

@@ -11,7 +11,7 @@ use headroom_agent_state::checkpoint;
 use headroom_linux::log_line;
 use serde::{Deserialize, Serialize};
 
-use super::{EXIT_FILE, KILL_FILE, KILL_REASON_FILE};
+use crate::containers::state_files::{EXIT_FILE, KILL_FILE, KILL_REASON_FILE};
 use headroom_agent_core::status_update::Kill;
 
 /// Pause between attempts to write the exit to a full disk.

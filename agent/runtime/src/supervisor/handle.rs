@@ -16,7 +16,11 @@ use headroom_agent_state::checkpoint;
 use headroom_linux::pidfd;
 use headroom_server::children;
 
-use super::{Identity, KILL_FILE, KillRequest, STARTING_FILE, SUPERVISOR_FILE, SupervisorError};
+use super::{Identity, KillRequest};
+use crate::containers::{
+    state_files::{KILL_FILE, STARTING_FILE, SUPERVISOR_FILE},
+    supervisor_error::SupervisorError,
+};
 
 /// A supervisor that was running when the handle was created.
 #[derive(Debug)]

@@ -2,8 +2,8 @@
 //!
 //! The agent keeps that time as the modification time of an empty file, which works on a full disk.
 
-use super::{SPEC_FILE, SupervisorHandle};
-use crate::containers::{Layout, SupervisorSpec};
+use super::SupervisorHandle;
+use crate::containers::{Layout, SupervisorSpec, state_files::SPEC_FILE};
 use headroom_agent_cgroups::Class;
 use headroom_agent_core::{local_lending::Restriction, status_update::Kill};
 use headroom_agent_state::checkpoint;

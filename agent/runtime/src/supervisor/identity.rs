@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::io;
-use std::sync::OnceLock;
 
+use headroom_linux::boot::boot_id;
 use serde::{Deserialize, Serialize};
 
 /// `supervisor.json`: a process that cannot be mistaken for a later one.
@@ -26,16 +26,6 @@ impl Identity {
         })?;
         Ok(Identity { pid, start_ticks, boot_id: boot_id()? })
     }
-}
-
-/// Names the time since the node started.
-pub fn boot_id() -> io::Result<String> {
-    static ID: OnceLock<String> = OnceLock::new();
-    if let Some(id) = ID.get() {
-        return Ok(id.clone());
-    }
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    Ok(ID.get_or_init(|| id.trim().to_owned()).clone())
 }
 
 /// The name may hold spaces and parentheses, so fields are counted from the last one.

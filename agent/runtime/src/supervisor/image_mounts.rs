@@ -3,8 +3,7 @@
 //! That needs no right, because it opens nothing: each source is looked up as the task's user, among what the task
 //! would see without an image, and is writable only where that is.
 
-use super::user::TaskUser;
-use crate::containers::{ContainerSpec, ImageMount};
+use crate::containers::{ContainerSpec, ImageMount, user::TaskUser};
 use headroom_linux::{
     mount_api::{attach_at, clone_tree_at, set_private, set_read_only, unshare_mounts},
     safe_path,

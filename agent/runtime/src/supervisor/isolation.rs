@@ -41,8 +41,7 @@ use nix::unistd::{ForkResult, chroot, dup2_stdin, fchdir, fork};
 
 use super::confinement::Confinement;
 use super::image_mounts::Limits;
-use super::user::TaskUser;
-use crate::containers::{Isolation, SupervisorSpec};
+use crate::containers::{Isolation, SupervisorSpec, user::TaskUser};
 use node_mounts::NodeMounts;
 use reuse::Reuse;
 

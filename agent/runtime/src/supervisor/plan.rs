@@ -10,9 +10,8 @@ use super::confinement::Confinement;
 use super::image_mounts::{self, Need};
 use super::isolation::{Namespaces, OwnRoot};
 use super::processes::Members;
-use super::user::TaskUser;
 use super::{core_dumps, mounts};
-use crate::containers::{Command, ImageMount, SupervisorSpec, docker::Volume};
+use crate::containers::{Command, ImageMount, SupervisorSpec, docker::Volume, user::TaskUser};
 
 pub(super) const DEFAULT_PATH: &str =
     "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -27,8 +27,7 @@ use tokio::time::sleep;
 
 use super::child::{join, prepare};
 use super::plan::Plan;
-use super::user::TaskUser;
-use crate::containers::{ContainerSpec, PmiService};
+use crate::containers::{ContainerSpec, PmiService, user::TaskUser};
 
 const ADDRESS_VARIABLE: &str = "PMI_PORT";
 /// The supervisor binds the port as root, for whoever has launched the task.

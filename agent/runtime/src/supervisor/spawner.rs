@@ -22,7 +22,8 @@ use nix::sys::socket::{
 use nix::sys::time::TimeVal;
 use tracing::warn;
 
-use super::{SupervisorError, SupervisorHandle};
+use super::SupervisorHandle;
+use crate::containers::supervisor_error::SupervisorError;
 
 /// The hidden subcommand of both programs that calls [`super::run_spawner`].
 pub(super) const SUBCOMMAND: &str = "spawner";

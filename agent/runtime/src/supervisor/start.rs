@@ -23,8 +23,11 @@ use super::confinement::Confinement;
 use super::orphans::Orphans;
 use super::processes::{Members, open_groups, reap};
 use super::watch::Watch;
-use super::{Identity, LOG_FILE, SPEC_FILE, SUPERVISOR_FILE, exec_helper, signals};
-use crate::containers::SupervisorSpec;
+use super::{Identity, exec_helper, signals};
+use crate::containers::{
+    SupervisorSpec,
+    state_files::{LOG_FILE, SPEC_FILE, SUPERVISOR_FILE},
+};
 
 /// The kernel prefers almost everything else when the machine runs out of memory.
 const OWN_OOM_SCORE: &str = "-900";
@@ -68,7 +71,7 @@ fn spawn_all() -> Result<(), String> {
     let _ = fs::write("/proc/self/oom_score_adj", OWN_OOM_SCORE);
     let signals = signals::block().map_err(|e| format!("cannot block signals: {e}"))?;
     // Supervisors inherit both.
-    let _ = (super::boot_id(), Confinement::get(true));
+    let _ = (headroom_linux::boot::boot_id(), Confinement::get(true));
     let inherited = Inherited { signals, hierarchy: Hierarchy::detect() };
     let socket = take_socket().map_err(|e| format!("cannot take over the agent's socket: {e}"))?;
     let mut path = [0; PATH_MAX];

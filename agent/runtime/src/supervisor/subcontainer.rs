@@ -15,8 +15,7 @@ mod handler;
 
 pub(super) use handler::Task;
 
-use super::user::TaskUser;
-use crate::containers::SupervisorSpec;
+use crate::containers::{SupervisorSpec, user::TaskUser};
 use headroom_linux::{log_line, unix_socket::with_short_path};
 use headroom_server::subcontainer::{Reply, SOCKET_VARIABLE};
 use nix::{

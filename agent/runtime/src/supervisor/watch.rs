@@ -8,6 +8,10 @@ mod inputs;
 mod requirements;
 
 use crate::containers::Layout;
+use crate::containers::{
+    state_files::{KILL_FILE, STARTING_FILE},
+    user::TaskUser,
+};
 use headroom_agent_cgroups::Class;
 use headroom_linux::{clock::now, log_line};
 use headroom_server::{clock::unix_ms, isolation_hint::follow_program};
@@ -41,10 +45,7 @@ use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap, usage_of_children};
 use super::subcontainer::{Listener, Task};
-use super::{
-    Fence, KILL_FILE, STARTING_FILE, TaskUser, enforce_hours_end, output_check, requested_grace,
-    signals, write_exit,
-};
+use super::{Fence, enforce_hours_end, output_check, requested_grace, signals, write_exit};
 use crate::caches::HeldImage;
 use crate::containers::{
     Command, PythonEnvironment, SupervisorSpec, batch::shares_container, docker,

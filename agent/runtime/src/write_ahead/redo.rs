@@ -1,10 +1,8 @@
 //! Makes the documents in the logs durable by themselves, so that the logs can be emptied.
 
-use crate::{
-    containers::Layout,
-    supervisor::{SPEC_FILE, boot_id},
-};
+use crate::containers::{Layout, state_files::SPEC_FILE};
 use headroom_agent_state::checkpoint::{CheckpointError, state_file};
+use headroom_linux::boot::boot_id;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,

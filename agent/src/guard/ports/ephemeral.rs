@@ -2,8 +2,8 @@
 //!
 //! The setting holds for the whole machine until it reboots. So the agent notes what it has added, and takes only that back.
 
-use headroom_agent_runtime::supervisor::boot_id;
 use headroom_agent_state::checkpoint::{self, CheckpointError};
+use headroom_linux::boot::boot_id;
 use headroom_types::ports::Ports;
 use serde::{Deserialize, Serialize};
 use std::{fs, io, ops::RangeInclusive, path::Path};

@@ -5,9 +5,9 @@ use headroom_agent_cgroups::Class;
 use headroom_agent_core::exit::Outcome;
 use headroom_agent_fetcher::Uri;
 use headroom_agent_runtime::{
+    containerizer::Container,
     containers::{
-        Command, Container, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec,
-        docker::Volume,
+        Command, ContainerSpec, Isolation, Nesting, Outer, Shared, VolumeSpec, docker::Volume,
     },
     supervisor::landlock_abi,
 };

@@ -3,11 +3,9 @@
 use std::fs;
 
 use headroom_agent_cgroups::Class;
-use headroom_agent_runtime::{
-    containers::{ContainerSpec, SupervisorSpec},
-    supervisor::{SPEC_FILE, boot_id},
-};
+use headroom_agent_runtime::containers::{ContainerSpec, SupervisorSpec, state_files::SPEC_FILE};
 use headroom_agent_state::checkpoint;
+use headroom_linux::boot::boot_id;
 
 use crate::support::{Bench, can_run, shell, wait};
 

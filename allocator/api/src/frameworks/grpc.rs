@@ -1,7 +1,7 @@
 //! The gRPC service for frameworks, `headroom.v1.Scheduler`.
 
 use super::subscription::Subscription;
-use crate::jobs::admission::{Admitted, admit};
+use crate::admission::{Admitted, admit};
 use headroom_allocator_core::command::{Caller, Command};
 use headroom_allocator_service::{
     access::rights::{Rights, RightsError},

@@ -1,7 +1,7 @@
 //! The calls that read jobs, as far as the caller may see them.
 
-use super::{JobService, unresolved};
-use crate::operator::task_lookup::check_reported;
+use super::JobService;
+use crate::{job_errors::unresolved, operator::task_lookup::check_reported};
 use headroom_allocator_service::{
     access::rights::Rights,
     convert::{page_size, wrong},

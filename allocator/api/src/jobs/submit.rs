@@ -1,10 +1,7 @@
 //! `SubmitJob` and `RetryJob`: complete a specification, check it, and give it to the engine.
 
-use super::{
-    JobService,
-    admission::{admit, check_retry},
-    images,
-};
+use super::{JobService, images};
+use crate::admission::{admit, check_retry};
 use headroom_allocator_service::{
     access::rights::Rights,
     convert::{Wrong, at_most, task::task_name, wrong},

@@ -27,7 +27,7 @@ pub(super) async fn why(
         let selected = select(&jobs.engine, &viewer, &named)?;
         Ok(selected.and_then(|it| of_job(state, &jobs.engine, now, (&viewer, &named), it)))
     });
-    let (of_job, file_hints) = of_job.await?.map_err(crate::jobs::unresolved)?.unzip();
+    let (of_job, file_hints) = of_job.await?.map_err(crate::job_errors::unresolved)?.unzip();
     let is_job = of_job.is_some();
     let why = match of_job {
         None => of_core(driver, rights, subject.clone(), None).await?,

@@ -6,7 +6,7 @@ mod members_port;
 
 use crate::{
     access::{
-        rights::rule_files::{FileProblem, RuleFiles},
+        rule_files::{FileProblem, RuleFiles},
         unauthenticated::Unauthenticated,
     },
     config::Config,

@@ -15,7 +15,6 @@ pub mod middleware;
 mod operations;
 pub mod owners;
 mod restriction;
-pub mod rule_files;
 mod session_key;
 pub mod visibility;
 

@@ -343,5 +343,6 @@ impl RegistryError {
     }
 }
 
+pub mod candidacy;
 #[cfg(test)]
 mod tests;

@@ -6,10 +6,12 @@ use super::{
 };
 use crate::daemon::serve_error::ServeError;
 use headroom_allocator_service::state::{
-    candidacy::{Candidacy, Entry},
     lease::Lease,
     peers::Election,
-    registry::{Ensemble, OwnKey, RegistryError},
+    registry::{
+        Ensemble, OwnKey, RegistryError,
+        candidacy::{Candidacy, Entry},
+    },
 };
 use headroom_client::discovery::NoSession;
 use headroom_zookeeper::{

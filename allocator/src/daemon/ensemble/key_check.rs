@@ -6,9 +6,8 @@ use headroom_allocator_service::{
     access::listeners::Socket,
     config::Config,
     state::{
-        candidacy::Candidacy,
         peers::{Election, Peers},
-        registry::{OwnKey, RegistryError},
+        registry::{OwnKey, RegistryError, candidacy::Candidacy},
     },
 };
 use headroom_zookeeper::{

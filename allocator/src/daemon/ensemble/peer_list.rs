@@ -5,8 +5,8 @@ use headroom_allocator_api::agents::Directory;
 use headroom_allocator_service::{
     driver::Driver,
     state::{
-        candidacy::Candidacy,
         peers::{Election, Peers},
+        registry::candidacy::Candidacy,
     },
 };
 use headroom_proto::v1;

@@ -11,7 +11,7 @@ use axum::{
 };
 use headroom_allocator_mesos::paths::at;
 use headroom_allocator_service::{
-    access::rights::rule_files::RuleFiles,
+    access::rule_files::RuleFiles,
     convert::{mesos::master::VERSION, refusal::refuse},
     state::peers::{Election, Peers},
 };

@@ -14,8 +14,8 @@ use headroom_allocator_core::{
     record::Record,
 };
 use headroom_allocator_service::{
-    access::rights::{middleware, rule_files::RuleFiles},
-    state::candidacy::Candidacy,
+    access::{rights::middleware, rule_files::RuleFiles},
+    state::registry::candidacy::Candidacy,
 };
 use headroom_server::connections::Peer;
 use headroom_zookeeper::{Failure, Session as _, registry::record_path};

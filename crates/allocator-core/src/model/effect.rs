@@ -12,9 +12,7 @@ use headroom_types::{
 use std::{sync::Arc, time::Duration};
 use thiserror::Error;
 
-pub(crate) mod order;
-
-pub use order::{AgentOrder, Dismissal, LaunchOrder};
+pub use crate::model::order::{AgentOrder, Dismissal, LaunchOrder};
 
 /// One effect of a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]

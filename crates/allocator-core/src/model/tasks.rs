@@ -3,8 +3,8 @@
 use crate::{
     collections::lookup::{ById, sorted},
     model::{
-        effect::order::AgentOrder,
         executor::Kind,
+        order::AgentOrder,
         peaks::Peaks,
         shared_gpus::GpuNumber,
         slot::{AccountSlot, RoleSlot},

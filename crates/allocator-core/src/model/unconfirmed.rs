@@ -1,6 +1,6 @@
 //! Launch orders that an agent has not confirmed. [`crate::machine::launch`] repeats them.
 
-use crate::model::effect::order::{AgentOrder, LaunchOrder};
+use crate::model::order::{AgentOrder, LaunchOrder};
 use std::sync::Arc;
 
 /// An order as it was sent.

@@ -1,10 +1,8 @@
 //! An allocator's part in the election and at the registry. The product's rules run here
 //! (`headroom-zookeeper`); the simulation passes their requests on.
 
-use super::{
-    ensemble::line::{Line, Request, Wire},
-    planted::Planted,
-};
+use super::planted::Planted;
+use crate::cluster::ensemble_line::{Line, Request, Wire};
 use headroom_allocator_core::{
     access::Closing,
     epoch::Epoch,
@@ -23,7 +21,7 @@ use std::{
 type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 /// Key and value of a record; none: it is removed.
 type Entry = (String, Option<Vec<u8>>);
-type Trouble = StoreError<super::ensemble::line::Trouble>;
+type Trouble = StoreError<crate::cluster::ensemble_line::Trouble>;
 
 /// A session, from its beginning until the allocator gives it up.
 pub(crate) struct Candidate {

@@ -4,7 +4,6 @@
 //! The ensemble may have lost touch with a session up to a quarter of its timeout before the
 //! allocator did: the members tell one another of it late.
 
-pub(crate) mod line;
 mod link;
 mod nodes;
 
@@ -14,8 +13,8 @@ use super::{
     journal::Entry,
     planted::Planted,
 };
+use crate::cluster::ensemble_line::{Answer, Edit, Reply, Request, Trouble, Wire};
 use headroom_zookeeper::{Failure, election};
-use line::{Answer, Edit, Reply, Request, Trouble, Wire};
 use link::Link;
 use nodes::Nodes;
 use std::{collections::BTreeMap, time::Duration};

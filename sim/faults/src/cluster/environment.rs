@@ -4,7 +4,6 @@ pub(crate) use super::probabilities::Who;
 use super::{
     clock::Clock,
     connection::{Client, Connection, ConnectionId, SILENCE_MS, Side},
-    ensemble::line::{Answer, Request},
     fault::Fault,
     journal::{Entry, Journal},
     message::Message,
@@ -13,6 +12,7 @@ use super::{
     probabilities::{Chance, numbers},
     scenario::Scenario,
 };
+use crate::cluster::ensemble_line::{Answer, Request};
 use headroom_sim::seed::Seed;
 use headroom_zookeeper::lease::Moment;
 use std::collections::{BTreeMap, BTreeSet};

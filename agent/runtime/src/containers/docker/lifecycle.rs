@@ -34,9 +34,12 @@ use super::output::Copy;
 use super::start::{Container, Running};
 use crate::containers::SupervisorSpec;
 use crate::outputs::Outputs;
-use crate::supervisor::{
-    Aborts, Fence, KILL_FILE, LEFTOVER_TIMEOUT, Members, TemporaryInputs, output_check,
-    requested_grace, write_exit,
+use crate::{
+    containers::state_files::KILL_FILE,
+    supervisor::{
+        Aborts, Fence, LEFTOVER_TIMEOUT, Members, TemporaryInputs, output_check, requested_grace,
+        write_exit,
+    },
 };
 
 /// Time that Docker has to report how a container ended. After that, the kernel's report counts.

@@ -32,7 +32,7 @@ impl Addresses {
     }
 
     /// Those of the container with these documents; none before it runs.
-    pub(in crate::containers) fn read(dir: &Path) -> Option<Addresses> {
+    pub(crate) fn read(dir: &Path) -> Option<Addresses> {
         checkpoint::load(&dir.join(FILE)).ok().flatten()
     }
 }

@@ -259,7 +259,7 @@ impl PortMapping {
 }
 
 impl Volume {
-    pub(in crate::containers) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), String> {
         let plain = |path: &str| !Path::new(path).components().any(|c| c == Component::ParentDir);
         match &self.named {
             Some(named) if !is_name(&named.name) => {

@@ -22,7 +22,10 @@ use super::{
 use crate::containers::SupervisorSpec;
 use crate::outputs::Outputs;
 use crate::peers::{Forwarder, SocketLookup};
-use crate::supervisor::{Members, STARTING_FILE, TaskUser};
+use crate::{
+    containers::{state_files::STARTING_FILE, user::TaskUser},
+    supervisor::Members,
+};
 
 /// A container, as its supervisor knows it.
 pub(super) struct Container {

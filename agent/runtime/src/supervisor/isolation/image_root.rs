@@ -5,8 +5,8 @@
 //! it hides what the image has there.
 
 use crate::{
-    containers::{IMAGE_CHANGES_DIR, SupervisorSpec, WORKING_DIR_ATTRIBUTE},
-    supervisor::{accounts, hosts, user::TaskUser},
+    containers::{IMAGE_CHANGES_DIR, SupervisorSpec, WORKING_DIR_ATTRIBUTE, user::TaskUser},
+    supervisor::{accounts, hosts},
 };
 use headroom_agent_fetcher::{
     cache_entry::{self, CONTENT},

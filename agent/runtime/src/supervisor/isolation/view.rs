@@ -22,10 +22,10 @@ use super::image_root::{self, OwnRoot, SUBCONTAINER_ROOT, Shown, at, open_withou
 use super::node_mounts::{MountTable, NodeMounts, detach};
 use super::reuse::Reuse;
 use crate::containers::batch::shares_container;
+use crate::containers::user::TaskUser;
 use crate::containers::{
     Isolation, Layout, SupervisorSpec, TEMPORARY_DIRS, outer_sandbox, private_dir, temporary_dir,
 };
-use crate::supervisor::user::TaskUser;
 
 const NONE: Option<&str> = None;
 /// Stay visible in a hidden `/run`: the lookup of hosts and users, NVIDIA's daemons, and the programs of NixOS.

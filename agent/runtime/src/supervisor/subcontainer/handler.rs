@@ -2,14 +2,13 @@
 
 use crate::{
     caches::HeldImage,
-    containers::{Command, ImageSpec, Layout, SupervisorSpec, private_dir},
+    containers::{Command, ImageSpec, Layout, SupervisorSpec, private_dir, user::TaskUser},
     supervisor::{
         child::{NO_PROGRAM, NOT_EXECUTABLE, Role, exec, join, prepare},
         fetch::{await_image, warn_about_image},
         isolation::{OwnRoot, can_isolate},
         plan::Plan,
         processes::Members,
-        user::TaskUser,
     },
 };
 use headroom_agent_core::failure::StartFailure;

@@ -12,10 +12,9 @@ use crate::{
         Layout, SupervisorSpec,
         batch::{ResultWriter, TaskResult},
         needs_cleanup, private_dir,
+        state_files::{KILL_FILE, STARTING_FILE},
     },
-    supervisor::{
-        KILL_FILE, STARTING_FILE, confinement::Confinement, pipes::Pipes, processes::reap,
-    },
+    supervisor::{confinement::Confinement, pipes::Pipes, processes::reap},
 };
 use headroom_agent_cgroups::{Class, MemoryPeak};
 use headroom_agent_core::exit::{Exit, Outcome};

@@ -3,11 +3,8 @@
 use super::Watch;
 use crate::{
     caches::{HeldImage, hold_packages},
-    containers::{Command, Layout},
-    supervisor::{
-        IMAGE_FILE,
-        fetch::{await_image, warn_about_image},
-    },
+    containers::{Command, Layout, state_files::IMAGE_FILE},
+    supervisor::fetch::{await_image, warn_about_image},
 };
 use headroom_agent_core::failure::FailureCause;
 use headroom_agent_state::checkpoint;

@@ -2,9 +2,10 @@
 
 use super::Watch;
 use crate::{
+    containers::user::TaskUser,
     outputs::Outputs,
     supervisor::{
-        TaskUser, hosts,
+        hosts,
         plan::Plan,
         pmi::{Aborts, Helper},
     },

@@ -2,12 +2,9 @@
 
 use super::Watch;
 use crate::{
-    containers::{Layout, Nesting, free_and_floor},
+    containers::{Layout, Nesting, free_and_floor, state_files::COPIED_FILE, user::TaskUser},
     sandbox::spare::Spare,
-    supervisor::{
-        COPIED_FILE, TaskUser,
-        fetch::{TemporaryInputs, become_downloader, become_fetcher, needs_download},
-    },
+    supervisor::fetch::{TemporaryInputs, become_downloader, become_fetcher, needs_download},
 };
 use headroom_agent_core::{disk_space::Space, exit::Exit, failure::FailureCause};
 use headroom_agent_fetcher::Uri;

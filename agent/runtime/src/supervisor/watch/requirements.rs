@@ -4,8 +4,8 @@
 use super::{Watch, full_disk};
 use crate::{
     caches::{ENVIRONMENTS, hold_environment},
-    containers::{Command, PythonEnvironment, Requirements},
-    supervisor::{ENVIRONMENT_FILE, child::become_task, plan::DEFAULT_PATH},
+    containers::{Command, PythonEnvironment, Requirements, state_files::ENVIRONMENT_FILE},
+    supervisor::{child::become_task, plan::DEFAULT_PATH},
 };
 use headroom_agent_core::{exit::Outcome, failure::FailureCause};
 use headroom_agent_fetcher::cache_entry::CONTENT;

@@ -1,10 +1,8 @@
 //! Who calls: by the key or secret that somebody proves, or else by what the kernel says of their
 //! connection.
 
-use super::{
-    credentials::{Presented, presented},
-    rule_files::{Proof, Rules},
-};
+use super::credentials::{Presented, presented};
+use crate::access::rule_files::{Proof, Rules};
 use axum::http::HeaderMap;
 use headroom_allocator_core::access::{Access, Holder};
 use headroom_authorization::{

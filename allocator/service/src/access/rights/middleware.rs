@@ -7,9 +7,11 @@ use super::{
     bodies::read_short_ones,
     credentials::presented,
     methods::{Need, need},
-    rule_files::Rules,
 };
-use crate::{access::now_s, convert::refusal::refuse};
+use crate::{
+    access::{now_s, rule_files::Rules},
+    convert::refusal::refuse,
+};
 use axum::{
     Router,
     extract::{Request, State},

@@ -4,7 +4,7 @@
 mod cluster;
 
 use super::{Changes, Content, OwnKey, RegistryError, Snapshot, Store, own_key::demanded};
-use crate::state::{candidacy::Candidacy, ensemble_acls::Audience, lease::Lease};
+use crate::state::{ensemble_acls::Audience, lease::Lease, registry::candidacy::Candidacy};
 use cluster::Note;
 use headroom_allocator_core::{
     epoch::Epoch,

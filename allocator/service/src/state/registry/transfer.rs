@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    state::{candidacy::Candidacy, store_claim::StoreClaim},
+    state::{registry::candidacy::Candidacy, store_claim::StoreClaim},
 };
 use headroom_allocator_core::{epoch::Epoch, machine::Machine, record::Record};
 use headroom_client::discovery::{EnsembleUrl, NoSession};

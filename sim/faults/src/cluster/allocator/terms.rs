@@ -4,7 +4,7 @@ use super::{Allocator, Answer, Isolation, Process, Store, Streams};
 use crate::cluster::{
     candidate::{Candidate, News},
     connection::Side,
-    ensemble::line::{Answer as Answered, Wire},
+    ensemble_line::{Answer as Answered, Wire},
     environment::{Environment, Happening, Who},
     fault::Fault,
     journal::Entry,

@@ -1,8 +1,8 @@
 //! The connection of a session to the ensemble. When it breaks, the requests under way stay without an
 //! answer: each was done or not. Later ones wait for the next connection.
 
-use super::line::{Answer, Request, Trouble};
 use crate::cluster::{
+    ensemble_line::{Answer, Request, Trouble},
     environment::{Environment, Happening},
     fault::Fault,
 };

@@ -1,6 +1,6 @@
 //! The nodes of the ensemble, and what each member knows of them.
 
-use super::line::Edit;
+use crate::cluster::ensemble_line::Edit;
 use headroom_sim::seed::Seed;
 use std::collections::BTreeMap;
 

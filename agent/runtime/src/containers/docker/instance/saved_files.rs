@@ -28,8 +28,8 @@ use crate::containers::docker::body::{CONTAINER_LABEL, owner};
 use crate::containers::docker::error::refused;
 use crate::containers::docker::pull::Image;
 use crate::containers::docker::{Daemon, DockerError};
+use crate::containers::state_files::KILL_FILE;
 use crate::containers::{ContainerSpec, Layout};
-use crate::supervisor::KILL_FILE;
 
 const REPOSITORY: &str = "headroom-saved-files";
 /// Of a container whose files are to be saved: the tag of their image.

@@ -1,7 +1,12 @@
 //! Sends a signal to the main process of a container.
 
-use super::docker::{Daemon, DockerContext, DockerError};
-use crate::supervisor::{SupervisorError, SupervisorHandle};
+use crate::{
+    containers::{
+        docker::{Daemon, DockerContext, DockerError},
+        supervisor_error::SupervisorError,
+    },
+    supervisor::SupervisorHandle,
+};
 use std::path::Path;
 use thiserror::Error;
 use tokio::runtime::Handle;

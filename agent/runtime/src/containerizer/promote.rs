@@ -5,8 +5,8 @@
 //! charged there, and its counters are part of the container's totals.
 
 use super::launch::{groups_in, limited_group, tolerate_absent};
-use super::{Container, ContainerError, ContainerSpec, Containerizer, SupervisorSpec};
-use crate::supervisor::SPEC_FILE;
+use super::{Container, Containerizer};
+use crate::containers::{ContainerError, ContainerSpec, SupervisorSpec, state_files::SPEC_FILE};
 use headroom_agent_cgroups::Class;
 use headroom_agent_state::checkpoint::CheckpointError;
 

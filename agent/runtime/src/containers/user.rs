@@ -18,8 +18,8 @@ const POWERFUL: [&str; 5] = ["docker", "lxd", "incus-admin", "libvirt", "disk"];
 /// A resolved user: all that the child needs, looked up before the fork.
 #[derive(Clone, Debug)]
 pub struct TaskUser {
-    pub(super) uid: Uid,
-    pub(super) gid: Gid,
+    pub(crate) uid: Uid,
+    pub(crate) gid: Gid,
     groups: Vec<Gid>,
     /// Whether `groups` is known to have none of [`POWERFUL`]. Looking those up is slow.
     is_powerless: bool,
@@ -81,12 +81,12 @@ impl TaskUser {
     }
 
     /// Who a helper of a task of `user` is, if it must not be root. `None`: the agent's user, who is not.
-    pub(super) fn unprivileged(user: Option<TaskUser>) -> Option<TaskUser> {
+    pub(crate) fn unprivileged(user: Option<TaskUser>) -> Option<TaskUser> {
         user.filter(|user| !user.uid.is_root()).or_else(|| TaskUser::numbered(NOBODY))
     }
 
     /// For a task that must not become root.
-    pub(super) fn without_power(mut self) -> TaskUser {
+    pub(crate) fn without_power(mut self) -> TaskUser {
         if std::mem::replace(&mut self.is_powerless, true) {
             return self;
         }
@@ -116,7 +116,7 @@ impl TaskUser {
     }
 
     /// Becomes the user, for good: groups first, as a plain user may not change them.
-    pub(super) fn become_it(&self) -> Result<(), nix::Error> {
+    pub(crate) fn become_it(&self) -> Result<(), nix::Error> {
         setgroups(&self.groups)?;
         setresgid(self.gid, self.gid, self.gid)?;
         setresuid(self.uid, self.uid, self.uid)

@@ -1,9 +1,7 @@
 //! What frameworks are told about a container.
 
-use super::{
-    Container,
-    docker::{InstanceStatus, Network},
-};
+use super::Container;
+use crate::containers::docker::{InstanceStatus, Network};
 use headroom_proto::v1 as wire;
 use std::net::IpAddr;
 

@@ -1,8 +1,12 @@
 //! Containers that nobody can go on with: launches that failed or were cut short before anything ran, and
 //! those whose documents are damaged.
 
-use super::{ContainerError, ContainerSpec, Containerizer, Remover, launch::io_error};
-use crate::{recovery::Quarantined, supervisor::SupervisorHandle};
+use super::{Containerizer, launch::io_error};
+use crate::{
+    containers::{ContainerError, ContainerSpec, Remover},
+    recovery::Quarantined,
+    supervisor::SupervisorHandle,
+};
 use headroom_linux::removal::remove_tree;
 use std::{io, path::Path};
 use tracing::warn;

@@ -4,12 +4,13 @@
 //! is refused without it, so it is the leader's lock. After any doubt about node or session, the
 //! candidacy ends, and the allocator enters again with a new session.
 
-use super::{ensemble_acls::Audience, session_timeout::GrantedTimeout};
 use crate::{
     convert::mesos::master::candidate,
     state::{
+        ensemble_acls::Audience,
         lease::{Lease, now},
         registry::OwnKey,
+        session_timeout::GrantedTimeout,
     },
 };
 use headroom_client::discovery::{EnsembleUrl, NoSession};

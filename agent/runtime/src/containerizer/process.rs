@@ -7,20 +7,26 @@ use std::time::SystemTime;
 
 use headroom_agent_cgroups::{CgroupError, ContainerCgroup};
 use headroom_agent_core::{exit::Exit, status_update::Checked};
+use headroom_linux::boot::boot_id;
 
 use super::launch::io_error;
 use super::signal::signal_main;
-use super::{ContainerError, ContainerSpec, Layout, SupervisorSpec, docker};
-use crate::supervisor::{CHECKS_FILE, STARTING_FILE, SupervisorHandle, boot_id};
+use crate::{
+    containers::{
+        ContainerError, ContainerSpec, Layout, SupervisorSpec, docker,
+        state_files::{CHECKS_FILE, STARTING_FILE},
+    },
+    supervisor::SupervisorHandle,
+};
 
 /// A started container, running or not.
 #[derive(Debug)]
 pub struct Container {
     pub(super) dir: PathBuf,
     pub(super) launch: SupervisorSpec,
-    pub(super) cgroup: Option<ContainerCgroup>,
+    pub cgroup: Option<ContainerCgroup>,
     /// The cgroup in the other class. It exists only if the container was promoted from that class.
-    pub(super) other: Option<ContainerCgroup>,
+    pub other: Option<ContainerCgroup>,
     pub(super) supervisor: Option<SupervisorHandle>,
 }
 
@@ -134,7 +140,7 @@ impl Container {
 
     /// The container's exit, if it has ended.
     pub fn exit(&self) -> Result<Option<Exit>, ContainerError> {
-        let path = self.dir.join(crate::supervisor::EXIT_FILE);
+        let path = self.dir.join(crate::containers::state_files::EXIT_FILE);
         headroom_agent_state::checkpoint::load(&path)
             .map_err(|source| ContainerError::Checkpoint { id: self.id(), source })
     }
@@ -148,7 +154,7 @@ impl Container {
         Ok(())
     }
 
-    /// Moves the container's files to a directory that a thread empties (see [`super::Remover`]).
+    /// Moves the container's files to a directory that a thread empties (see [`crate::containers::Remover`]).
     /// Call this after `cleanup`, when every update is acknowledged. The sandbox stays.
     pub fn forget(self) -> Result<(), ContainerError> {
         // The sandbox's age counts from now (see `sandboxes`).
@@ -171,7 +177,10 @@ impl Container {
         ContainerError::Cgroup { id: self.id(), source }
     }
 
-    fn failed(&self, source: crate::supervisor::SupervisorError) -> ContainerError {
+    fn failed(
+        &self,
+        source: crate::containers::supervisor_error::SupervisorError,
+    ) -> ContainerError {
         ContainerError::Supervisor { id: self.id(), source }
     }
 }

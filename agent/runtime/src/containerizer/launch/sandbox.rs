@@ -1,13 +1,13 @@
 //! Makes what a container finds on the disk: its sandbox, its volumes and its user's cache.
 
 use super::{Containerizer, PASSABLE, io_error, make_dir, make_dirs};
+use crate::containers::user::TaskUser;
 use crate::containers::{
     ContainerError, ContainerSpec, LATEST, Layout, SupervisorCgroup, SupervisorSpec,
 };
 use crate::containers::{docker::DockerContext, layout::PRIVATE, nesting, volume};
-use crate::supervisor::{TaskUser, boot_id};
 use headroom_agent_fetcher::Fetch;
-use headroom_linux::safe_path;
+use headroom_linux::{boot::boot_id, safe_path};
 use nix::unistd::{Gid, Uid};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};

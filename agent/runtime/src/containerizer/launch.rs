@@ -13,16 +13,22 @@ use headroom_agent_fetcher::Fetch;
 use headroom_agent_state::checkpoint;
 use tracing::warn;
 
-use super::docker::{self, Sweeper};
-use super::{
-    Container, ContainerError, ContainerSpec, Layout, SupervisorSpec, disk, layout::PRIVATE,
+use super::Container;
+use crate::containers::{
+    ContainerError, ContainerSpec, Layout, SupervisorSpec, disk,
+    docker::{self, Sweeper},
+    layout::PRIVATE,
 };
 use crate::recovery::{Recovery, recover};
-use crate::supervisor::{
-    self, SPEC_FILE, STARTING_FILE, Spawner, SupervisorError, SupervisorHandle,
-};
 use crate::write_ahead::WriteAhead;
-use crate::{descriptors, outputs::Rotation};
+use crate::{containers::output_files::Rotation, descriptors};
+use crate::{
+    containers::{
+        state_files::{SPEC_FILE, STARTING_FILE},
+        supervisor_error::SupervisorError,
+    },
+    supervisor::{self, Spawner, SupervisorHandle},
+};
 
 /// Mode of the directories above a sandbox: everybody can pass them, but not list them.
 pub(super) const PASSABLE: u32 = 0o711;
@@ -38,7 +44,7 @@ pub struct Containerizer {
     fetch: Fetch,
     rotation: Rotation,
     pub(super) swap: SwapPolicy,
-    pub(super) network: Option<super::LazyNetworkFilter>,
+    pub network: Option<crate::containers::LazyNetworkFilter>,
 }
 
 impl Containerizer {

@@ -56,7 +56,7 @@ impl SupervisorError {
         matches!(self, Self::Gone { .. } | Self::NotRecorded { .. })
     }
 
-    pub(super) fn system(
+    pub(crate) fn system(
         dir: &Path,
         operation: &'static str,
         source: impl Into<io::Error>,

@@ -1,0 +1,12 @@
+//! Starts, promotes and removes containers. It does not decide what runs, and does not watch: the caller waits on the
+//! supervisor's pidfd.
+
+mod discard;
+mod launch;
+mod process;
+mod promote;
+pub mod signal;
+mod status;
+
+pub use launch::Containerizer;
+pub use process::{Container, age_of};
