@@ -15,8 +15,9 @@ use headroom_agent_cgroups::SwapPolicy;
 use headroom_agent_core::{forecast, guard::Protection, lending_hours::Period};
 use headroom_agent_fetcher::{Fetch, Proxies};
 use headroom_agent_measure::probe::DEFAULT_SLOTS;
+use headroom_agent_runtime::containers::docker;
 use headroom_agent_runtime::{
-    containers::{IsolationMode, Layout, docker, output_files::Rotation},
+    containers::{IsolationMode, Layout, output_files::Rotation},
     network::Subnet,
 };
 use headroom_client::discovery::{Allocators, settings_error};

@@ -38,9 +38,10 @@ use crate::{
 use headroom_agent_cgroups::{Class, Controller, Mode, Owner, OwnerError, Tree};
 use headroom_agent_core::link::LinkSession;
 use headroom_agent_measure::probe::{CgroupLayout, Probe, ProbeConfig};
+use headroom_agent_runtime::containers::docker;
 use headroom_agent_runtime::{
     containerizer::Containerizer,
-    containers::{ContainerError, docker},
+    containers::ContainerError,
     inspection,
     sandboxes::{self, SandboxCollector},
     write_ahead,
@@ -175,7 +176,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     // The same program, though its file was replaced since.
     let exe = PathBuf::from("/proc/self/exe");
     let containerizer = Containerizer::new(config.layout(), exe, tree.clone())?
-        .with_docker(docker_settings(&config))
+        .with_docker(docker_settings(&config), &headroom_agent_docker::Docker)
         .with_fetch(config.fetch())
         .with_swap(config.swap())
         .with_network_filter(network_filter.clone())
@@ -229,7 +230,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
     }
     let has_slices = own_tree.as_ref().is_some_and(Tree::has_slices);
     let docker_absence = match config.access().check_docker() {
-        Ok(()) => docker::watch(config.docker_socket.clone(), has_slices).await,
+        Ok(()) => headroom_agent_docker::watch(config.docker_socket.clone(), has_slices).await,
         Err(reason) => watch::channel(Some(reason)).1,
     };
     if let Some(reason) = docker_absence.borrow().clone() {
@@ -354,7 +355,7 @@ pub async fn run(config: Config, stop: impl Future<Output = ()>) -> Result<(), D
         lending: lending_change,
         gpu_faults,
         docker_absence,
-        docker: docker::Requests::new(docker_settings(&config)),
+        docker: headroom_agent_docker::Requests::new(docker_settings(&config)),
         directories,
         registration,
     };

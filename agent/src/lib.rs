@@ -13,4 +13,5 @@ pub mod link;
 pub mod meter;
 pub mod migrate;
 pub mod node;
+pub mod signal;
 pub mod tasks;

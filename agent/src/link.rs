@@ -37,7 +37,7 @@ use headroom_agent_core::{
     tasks::Input,
 };
 use headroom_agent_runtime::{
-    containers::{Layout, docker, time_file::since_boot},
+    containers::{Layout, time_file::since_boot},
     peers,
 };
 use headroom_agent_state::identity::IdentityFile;
@@ -153,7 +153,7 @@ pub struct Link {
     /// Why the node cannot run Docker containers; `None`: it can.
     pub docker_absence: watch::Receiver<Option<String>>,
     /// Answers requests for the node's Docker.
-    pub docker: docker::Requests,
+    pub docker: headroom_agent_docker::Requests,
     pub(crate) directories: DirectoryProber,
     pub(crate) uploads: uploads::Uploads,
     pub(crate) pulls: std::sync::Arc<pulls::Pulls>,
@@ -249,7 +249,7 @@ impl Link {
         } else {
             hello
                 .attributes
-                .entry(docker::ATTRIBUTE.to_owned())
+                .entry(headroom_agent_docker::ATTRIBUTE.to_owned())
                 .or_insert_with(|| "yes".to_owned());
         }
         let identity = self.session.identity();
@@ -524,7 +524,7 @@ fn owner_ports_out(guard: &PortGuard) -> Vec<wire::PortRange> {
 
 /// If the answer is lost, the caller asks again.
 async fn ask_docker(
-    docker: Result<docker::Requests, String>,
+    docker: Result<headroom_agent_docker::Requests, String>,
     order: wire::AskDocker,
     up: mpsc::Sender<wire::AgentMessage>,
 ) {

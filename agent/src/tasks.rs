@@ -51,7 +51,7 @@ use headroom_agent_core::{
 };
 use headroom_agent_runtime::{
     containerizer::{Container, Containerizer},
-    containers::{ContainerError, Floors, IsolationPolicy, Remover, docker},
+    containers::{ContainerError, Floors, IsolationPolicy, Remover},
 };
 use headroom_linux::clock::now;
 use headroom_proto::v1 as wire;
@@ -129,7 +129,7 @@ pub struct TaskManager {
     unlogged: BTreeSet<u64>,
     place: Place,
     containerizer: Containerizer,
-    docker_leftovers: docker::Sweeper,
+    docker_leftovers: headroom_agent_docker::Sweeper,
     remover: Remover,
     /// A container was forgotten since the last tick.
     has_forgotten: bool,
@@ -186,7 +186,10 @@ impl TaskManager {
             lending_report: None,
             unlogged: BTreeSet::new(),
             place: Place { endpoint, agent_id, ip: address.map(|address| address.ip()) },
-            docker_leftovers: containerizer.sweeper(),
+            docker_leftovers: headroom_agent_docker::Sweeper::new(
+                &config.docker_socket,
+                containerizer.layout(),
+            ),
             remover: containerizer.remover()?,
             has_forgotten: false,
             removal_waits: 0,

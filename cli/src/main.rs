@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     // thread.
     if supervisor::is_spawner() {
         // SAFETY: nothing has started a thread or opened a file yet.
-        return unsafe { supervisor::run_spawner() };
+        return unsafe { supervisor::run_spawner(&headroom_agent_docker::Docker) };
     }
     if uploader::is_uploader() {
         return uploader::run();

@@ -5,7 +5,6 @@ mod discard;
 mod launch;
 mod process;
 mod promote;
-pub mod signal;
 mod status;
 
 pub use launch::Containerizer;

@@ -44,7 +44,7 @@ impl Outputs {
 
 impl Inputs {
     /// `None`: the caller is gone.
-    pub(crate) async fn next(&mut self) -> Option<Input> {
+    pub async fn next(&mut self) -> Option<Input> {
         loop {
             // What a later release sends besides is ignored.
             if let Some(input) = self.stream.message().await.ok()??.input {

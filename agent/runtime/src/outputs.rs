@@ -8,7 +8,7 @@ mod pace;
 mod series;
 mod times;
 
-pub(crate) use output::{Output, Outputs};
+pub use output::{Output, Outputs};
 pub(crate) use pace::{Pace, share_with_children};
 pub use series::numbered;
 pub use times::TimeReader;

@@ -14,8 +14,8 @@
 mod forwarder;
 mod socket_lookup;
 
-pub(crate) use forwarder::Forwarder;
-pub(crate) use socket_lookup::SocketLookup;
+pub use forwarder::Forwarder;
+pub use socket_lookup::SocketLookup;
 
 use headroom_agent_ebpf::network::SERVICE_NETWORK;
 use headroom_agent_state::checkpoint::{self, CheckpointError};
@@ -53,7 +53,7 @@ impl ServiceNames {
     }
 
     /// Lines for the container's `/etc/hosts`, as Docker takes them.
-    pub(crate) fn hosts(&self) -> impl Iterator<Item = String> {
+    pub fn hosts(&self) -> impl Iterator<Item = String> {
         self.addresses().flat_map(|(address, (_, names))| {
             names.iter().map(move |name| format!("{name}:{address}"))
         })

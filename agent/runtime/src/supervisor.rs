@@ -7,9 +7,10 @@
 //!
 //! The agent creates and removes the cgroups. The supervisor has a single thread and no async
 //! runtime, because it forks. For a Docker container it starts no process, and continues with
-//! `containers/docker` instead.
+//! a [`Backend`] instead.
 
 mod accounts;
+mod backend;
 mod check_log;
 mod check_results;
 mod check_run;
@@ -30,7 +31,7 @@ mod image_mounts;
 mod isolation;
 mod mounts;
 mod orphans;
-pub(crate) mod output_check;
+pub mod output_check;
 mod pipes;
 mod plan;
 mod pmi;
@@ -42,6 +43,7 @@ mod start;
 mod subcontainer;
 mod watch;
 
+pub use backend::{Backend, Handover};
 pub use exit::KillRequest;
 pub use handle::SupervisorHandle;
 pub use identity::Identity;
@@ -51,13 +53,13 @@ pub use isolation::{
 pub use spawner::{Spawner, is_spawner};
 pub use start::run_spawner;
 
-pub(crate) use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
-pub(crate) use check_results::CheckResults;
-pub(crate) use check_run::{run_check, timeout};
+pub use check_log::{CheckLog, MAX_CHECK_OUTPUT_BYTES};
+pub use check_results::CheckResults;
+pub use check_run::{run_check, timeout};
 pub use exit::{keep_room, requested_grace, store_kill, write_exit};
-pub(crate) use fence::Fence;
-pub(crate) use fetch::TemporaryInputs;
-pub(crate) use hours_end::enforce_hours_end;
+pub use fence::Fence;
+pub use fetch::TemporaryInputs;
+pub use hours_end::enforce_hours_end;
 pub use isolation::confine_helper;
-pub(crate) use pmi::Aborts;
-pub(crate) use processes::{LEFTOVER_TIMEOUT, Members};
+pub use pmi::Aborts;
+pub use processes::{LEFTOVER_TIMEOUT, Members};

@@ -3,11 +3,11 @@
 //! What it starts ends with the call, also when the allocator or the agent dies.
 
 use crate::{config::NodeAccess, link::allocator_check};
+use headroom_agent_docker::{Daemon, DockerError};
 use headroom_agent_runtime::{
     containers::{
         Layout, SupervisorSpec,
         batch::container_of,
-        docker::{Daemon, DockerError},
         state_files::{COPIED_FILE, EXIT_FILE, SPEC_FILE, STARTING_FILE},
     },
     exec_streams::Caller,

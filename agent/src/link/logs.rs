@@ -3,9 +3,11 @@
 //! Offsets in an output count from the first byte that the task wrote. A reader that asks for what rotation has
 //! dropped goes on at the oldest byte that is left.
 
-use crate::link::exec_session;
+use crate::{
+    link::exec_session,
+    signal::{SignalError, signal_main},
+};
 use headroom_agent_runtime::{
-    containerizer::signal::{SignalError, signal_main},
     containers::{
         Layout,
         batch::{container_of, shares_container},

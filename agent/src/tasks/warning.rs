@@ -93,7 +93,9 @@ impl TaskManager {
         if !is_recorded && self.tasks.get(handle).is_none_or(|task| task.kill.is_none()) {
             return;
         }
-        container.spec().monitoring.warning.inspect(|warning| container.signal(warning.signal));
+        if let Some(warning) = container.spec().monitoring.warning {
+            crate::signal::signal_in_background(container, warning.signal);
+        }
         self.report_signal(handle);
     }
 

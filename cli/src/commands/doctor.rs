@@ -20,7 +20,7 @@ use std::time::Duration;
 use clap::Args;
 use headroom_agent::config::{Config, Flags};
 use headroom_agent_cgroups::{Hierarchy, ping_systemd, uses_slices};
-use headroom_agent_runtime::containers::docker::{self, DockerError};
+use headroom_agent_docker::DockerError;
 use headroom_server::callers::identify_listener;
 use headroom_types::report::NO_CGROUPS;
 use nix::unistd::geteuid;
@@ -291,7 +291,7 @@ fn settings(args: &DoctorArgs) -> (Config, Option<Finding>) {
 }
 
 async fn docker(socket: &Path, has_slices: bool) -> Finding {
-    let Some(error) = docker::absence(socket, has_slices).await else {
+    let Some(error) = headroom_agent_docker::absence(socket, has_slices).await else {
         return Finding::new("Docker", socket.display().to_string());
     };
     let cost = "no tasks in Docker containers; all others run";

@@ -8,16 +8,16 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::supervisor::Backend;
 use headroom_agent_cgroups::{CgroupError, Class, ContainerCgroup, SwapPolicy, Tree};
 use headroom_agent_fetcher::Fetch;
 use headroom_agent_state::checkpoint;
 use tracing::warn;
 
 use super::Container;
+use crate::containers::docker;
 use crate::containers::{
-    ContainerError, ContainerSpec, Layout, SupervisorSpec, disk,
-    docker::{self, Sweeper},
-    layout::PRIVATE,
+    ContainerError, ContainerSpec, Layout, SupervisorSpec, disk, layout::PRIVATE,
 };
 use crate::recovery::{Recovery, recover};
 use crate::write_ahead::WriteAhead;
@@ -41,6 +41,7 @@ pub struct Containerizer {
     pub durable: WriteAhead,
     tree: Option<Tree>,
     docker: docker::Settings,
+    backend: Option<&'static dyn Backend>,
     fetch: Fetch,
     rotation: Rotation,
     pub(super) swap: SwapPolicy,
@@ -74,6 +75,7 @@ impl Containerizer {
             durable,
             tree,
             docker,
+            backend: None,
             fetch,
             rotation,
             swap: SwapPolicy::default(),
@@ -83,13 +85,12 @@ impl Containerizer {
 
     /// Uses this Docker daemon.
     #[must_use]
-    pub fn with_docker(self, docker: docker::Settings) -> Containerizer {
-        Containerizer { docker, ..self }
-    }
-
-    /// Removes Docker containers without a supervisor.
-    pub fn sweeper(&self) -> Sweeper {
-        Sweeper::new(&self.docker.socket, &self.layout)
+    pub fn with_docker(
+        self,
+        docker: docker::Settings,
+        backend: &'static dyn Backend,
+    ) -> Containerizer {
+        Containerizer { docker, backend: Some(backend), ..self }
     }
 
     /// Sets the bounds on fetched files.
@@ -138,7 +139,11 @@ impl Containerizer {
         documents: &[(&str, &[u8])],
     ) -> Result<Container, ContainerError> {
         let (id, dir) = (&spec.id, self.layout.container(&spec.id));
-        spec.validate().map_err(|source| ContainerError::Spec { id: id.clone(), source })?;
+        let invalid = |source| ContainerError::Spec { id: id.clone(), source };
+        spec.validate().map_err(invalid)?;
+        if let Some(backend) = self.backend {
+            backend.validate(spec).map_err(invalid)?;
+        }
         disk::check(id, self.layout.state())?;
         has_descriptors(id)?;
         match DirBuilder::new().mode(PRIVATE).create(&dir) {

@@ -10,10 +10,10 @@ use headroom_agent_core::{exit::Exit, status_update::Checked};
 use headroom_linux::boot::boot_id;
 
 use super::launch::io_error;
-use super::signal::signal_main;
+use crate::containers::docker;
 use crate::{
     containers::{
-        ContainerError, ContainerSpec, Layout, SupervisorSpec, docker,
+        ContainerError, ContainerSpec, Layout, SupervisorSpec,
         state_files::{CHECKS_FILE, STARTING_FILE},
     },
     supervisor::SupervisorHandle,
@@ -66,13 +66,10 @@ impl Container {
         self.supervisor.as_ref()
     }
 
-    /// Sends a signal to its main process, on another thread.
-    pub fn signal(&self, signal: i32) {
-        let (dir, id, docker) = (self.dir.clone(), self.id(), self.launch.docker.clone());
-        tokio::task::spawn_blocking(move || {
-            signal_main(&dir, &id, docker.as_ref(), signal)
-                .inspect_err(|error| tracing::warn!(container = id, "{error}"))
-        });
+    /// Says where its Docker is, if it is a Docker container.
+    #[must_use]
+    pub fn docker_context(&self) -> Option<&docker::DockerContext> {
+        self.launch.docker.as_ref()
     }
 
     /// This file exists until the task executes its program.
@@ -169,7 +166,7 @@ impl Container {
         moved.map(drop).map_err(io_error(&self.id(), &self.dir, "remove"))
     }
 
-    pub(super) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         self.launch.spec.id.clone()
     }
 

@@ -34,7 +34,7 @@ impl Layout {
     }
 
     /// The layout that the directory of a container's documents is part of.
-    pub(crate) fn of_container(dir: &Path) -> Option<Layout> {
+    pub fn of_container(dir: &Path) -> Option<Layout> {
         let layout = Layout::new(dir.ancestors().nth(3)?);
         (dir.parent()? == layout.containers()).then_some(layout)
     }

@@ -3,7 +3,8 @@
 //! The list of results is written before the task starts, outside of its reach, and is removed after its sandbox. If a
 //! power cut has damaged the list, all files count as results.
 
-use super::{ContainerSpec, Layout, docker};
+use super::{ContainerSpec, Layout};
+use crate::containers::docker;
 use crate::containers::output_files::STREAMS;
 use headroom_agent_core::glob;
 use headroom_agent_fetcher::thinned;

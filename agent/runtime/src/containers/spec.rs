@@ -355,7 +355,7 @@ impl ContainerSpec {
                     "has requirements, which a Docker container cannot get",
                 ));
             }
-            Some(docker) => docker.validate_all().map_err(SpecError::Docker)?,
+            Some(docker) => docker.validate().map_err(SpecError::Docker)?,
             None if self.is_outer() || self.image.is_some() => {}
             None => self.command.check_program()?,
         }

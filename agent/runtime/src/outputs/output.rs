@@ -41,9 +41,9 @@ const DIR: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CL
 
 /// Both outputs of a task.
 #[derive(Clone, Debug)]
-pub(crate) struct Outputs {
-    pub(crate) stdout: Output,
-    pub(crate) stderr: Output,
+pub struct Outputs {
+    pub stdout: Output,
+    pub stderr: Output,
 }
 
 impl Outputs {
@@ -126,7 +126,7 @@ pub(super) fn kept_name(id: &str, stream: &str) -> String {
 
 /// An output. Writes are appended.
 #[derive(Clone, Debug)]
-pub(crate) struct Output(Arc<Mutex<Files>>);
+pub struct Output(Arc<Mutex<Files>>);
 
 impl Output {
     /// Nothing more will be written. This must come before the task's end is recorded, from which on
@@ -141,7 +141,7 @@ impl Output {
     }
 
     /// The writer should take no more from the task until then.
-    pub(crate) fn paused_until(&self) -> Option<Instant> {
+    pub fn paused_until(&self) -> Option<Instant> {
         self.files().pace.as_ref()?.paused_until()
     }
 

@@ -38,7 +38,7 @@ const PROBE_S: u32 = 7;
 const TAKEN: u8 = 1;
 
 /// The supervisor's part, before its container runs.
-pub(crate) struct Forwarder {
+pub struct Forwarder {
     listener: TcpListener,
     shared: Shared,
 }
@@ -56,7 +56,7 @@ struct Shared {
 
 impl Forwarder {
     /// Opens the node's port. `dir`: the container's documents.
-    pub(crate) async fn open(dir: &Path, names: ServiceNames) -> io::Result<Self> {
+    pub async fn open(dir: &Path, names: ServiceNames) -> io::Result<Self> {
         let key = Key::new().map_err(io::Error::other)?;
         let authority = Authority::new(key.clone()).map_err(io::Error::other)?;
         let server = Server::new(authority, None, |_| {}).map_err(io::Error::other)?;
@@ -73,12 +73,12 @@ impl Forwarder {
     }
 
     /// The fingerprint of its key.
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         self.shared.key.fingerprint().to_string()
     }
 
     /// Serves until the supervisor ends. `own`: the container's address on its network.
-    pub(crate) fn start(self, lookup: SocketLookup, own: IpAddr) -> io::Result<()> {
+    pub fn start(self, lookup: SocketLookup, own: IpAddr) -> io::Result<()> {
         let SocketLookup { listener, held } = lookup;
         listener.set_nonblocking(true)?;
         let (caught, shared) = (TcpListener::from_std(listener)?, Arc::new(self.shared));

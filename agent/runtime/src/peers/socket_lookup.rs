@@ -19,7 +19,7 @@ const OWN_PORT: u16 = 1;
 
 /// Catches connections until it is dropped.
 #[derive(Debug)]
-pub(crate) struct SocketLookup {
+pub struct SocketLookup {
     pub(super) listener: TcpListener,
     /// The program stays attached while its link is open, and the socket stays in the map while that is.
     pub(super) held: [OwnedFd; 2],
@@ -27,7 +27,7 @@ pub(crate) struct SocketLookup {
 
 impl SocketLookup {
     /// In the network of the process `pid`.
-    pub(crate) fn attach(pid: i32) -> io::Result<Self> {
+    pub fn attach(pid: i32) -> io::Result<Self> {
         let network = File::open(format!("/proc/{pid}/ns/net"))?;
         let listen = || {
             setns(&network, CloneFlags::CLONE_NEWNET)?;

@@ -6,18 +6,18 @@ use std::io::Write as _;
 use crate::outputs::Output;
 
 /// Maximum output that is kept of one run.
-pub(crate) const MAX_CHECK_OUTPUT_BYTES: usize = 4 << 10;
+pub const MAX_CHECK_OUTPUT_BYTES: usize = 4 << 10;
 
 /// The log of one check.
 #[derive(Debug, Default)]
-pub(crate) struct CheckLog {
+pub struct CheckLog {
     /// Whether a failure was written since the last success.
     has_reported: bool,
 }
 
 impl CheckLog {
     /// Takes the result and the output of a run.
-    pub(crate) fn record(&mut self, is_success: bool, output: &[u8], mut stderr: &Output) {
+    pub fn record(&mut self, is_success: bool, output: &[u8], mut stderr: &Output) {
         if let Some(entry) = self.entry(is_success, output) {
             // A full disk loses output, and nothing else.
             let _ = stderr.write_all(&entry);

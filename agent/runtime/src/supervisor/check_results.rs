@@ -15,7 +15,7 @@ use crate::containers::{Check, HealthCheck, Monitoring, Tolerance, state_files::
 
 /// The results of all checks of one task.
 #[derive(Debug)]
-pub(crate) struct CheckResults {
+pub struct CheckResults {
     path: PathBuf,
     since: Instant,
     health: Option<HealthCheck>,
@@ -29,7 +29,7 @@ pub(crate) struct CheckResults {
 
 impl CheckResults {
     /// Starts without results.
-    pub(crate) fn new(dir: &Path, monitoring: &Monitoring) -> CheckResults {
+    pub fn new(dir: &Path, monitoring: &Monitoring) -> CheckResults {
         let check = monitoring.check.as_ref().map(|check| check.kind.nothing());
         CheckResults {
             path: dir.join(CHECKS_FILE),
@@ -43,13 +43,13 @@ impl CheckResults {
     }
 
     /// The time until the check runs again.
-    pub(crate) fn interval_ms(&self, check: &Check) -> u64 {
+    pub fn interval_ms(&self, check: &Check) -> u64 {
         let starting = self.tolerance.filter(|_| self.failures.is_none());
         starting.map_or(check.interval_ms, |tolerance| tolerance.start_interval_ms)
     }
 
     /// Records a result of the check.
-    pub(crate) fn found(&mut self, mut found: CheckResult) {
+    pub fn found(&mut self, mut found: CheckResult) {
         self.save();
         if let Some(tolerance) = self.tolerance {
             let verdict =
@@ -67,7 +67,7 @@ impl CheckResults {
     ///
     /// As in Mesos, failures in the first grace period are not counted. Every other failure is
     /// reported, and so is the first success after the start or after failures.
-    pub(crate) fn is_well(&mut self, well: bool) -> bool {
+    pub fn is_well(&mut self, well: bool) -> bool {
         self.save();
         let Some(health) = &self.health else { return false };
         let is_first = self.checked.healthy.is_none();

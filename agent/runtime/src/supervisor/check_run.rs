@@ -169,7 +169,7 @@ fn check_and_exit(
 }
 
 /// The time limit of a check.
-pub(crate) fn timeout(check: &Check) -> Duration {
+pub fn timeout(check: &Check) -> Duration {
     match check.timeout_ms {
         0 => FOR_EVER,
         ms => Duration::from_millis(ms),
@@ -178,7 +178,7 @@ pub(crate) fn timeout(check: &Check) -> Duration {
 
 /// Runs a network check on the loopback address of this thread's network. Commands are not handled
 /// here.
-pub(crate) fn run_check(kind: &CheckKind, timeout: Duration) -> CheckResult {
+pub fn run_check(kind: &CheckKind, timeout: Duration) -> CheckResult {
     match kind {
         CheckKind::Http { port, path, https, ipv6 } => {
             let status = answer(place(*port, *ipv6), path, *https, timeout);

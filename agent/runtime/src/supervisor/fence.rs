@@ -34,7 +34,7 @@ enum State {
     Resumed,
 }
 
-pub(crate) struct Fence {
+pub struct Fence {
     lease_expiry: TimeFile,
     state: State,
     /// By [`since_boot`].
@@ -43,7 +43,7 @@ pub(crate) struct Fence {
 
 impl Fence {
     /// `None`: the task runs on without a lease. `dir` has the state files of its container.
-    pub(crate) fn of(dir: &Path, spec: &ContainerSpec) -> Option<Self> {
+    pub fn of(dir: &Path, spec: &ContainerSpec) -> Option<Self> {
         let needs_lease = spec.job.as_ref()?.needs_lease && can_write_outside_of_sandbox(spec);
         let lease_expiry = Layout::of_container(dir)?.lease_expiry();
         needs_lease.then_some(Self {
@@ -54,20 +54,20 @@ impl Fence {
     }
 
     /// A paused task gets no grace period, in which it could still write.
-    pub(crate) const fn is_paused(&self) -> bool {
+    pub const fn is_paused(&self) -> bool {
         matches!(self.state, State::Paused { .. })
     }
 
-    pub(crate) fn has_paused(&self) -> bool {
+    pub fn has_paused(&self) -> bool {
         self.state != State::NeverPaused
     }
 
-    pub(crate) fn until_next_poll(&self) -> Duration {
+    pub fn until_next_poll(&self) -> Duration {
         self.next_poll.saturating_sub(since_boot())
     }
 
     /// Pauses or resumes the task if that is due.
-    pub(crate) fn poll(&mut self, members: &Members) {
+    pub fn poll(&mut self, members: &Members) {
         let now = since_boot();
         if now < self.next_poll {
             return;

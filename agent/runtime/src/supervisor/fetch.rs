@@ -96,7 +96,7 @@ fn exit(plan: &Plan<'_>, result: Result<(), StartFailure>) -> ! {
 }
 
 /// The input files of a task whose unchanged copies go when it has exited.
-pub(crate) struct TemporaryInputs {
+pub struct TemporaryInputs {
     uris: Vec<Uri>,
     sandbox: PathBuf,
     /// It comes back as the task has left it.
@@ -105,7 +105,7 @@ pub(crate) struct TemporaryInputs {
 }
 
 impl TemporaryInputs {
-    pub(crate) fn of(launch: &SupervisorSpec) -> Self {
+    pub fn of(launch: &SupervisorSpec) -> Self {
         let uris = launch.spec.uris.iter().filter(|uri| uri.temporary).cloned().collect();
         Self {
             uris,
@@ -148,7 +148,7 @@ impl TemporaryInputs {
     }
 
     /// `dir`: that of the container. What cannot be removed goes with the sandbox.
-    pub(crate) fn remove(mut self, dir: &Path) {
+    pub fn remove(mut self, dir: &Path) {
         let Some(layout) = Layout::of_container(dir) else { return };
         self.remove_matched_links(&layout);
         let kept = self.kept_paths(dir);

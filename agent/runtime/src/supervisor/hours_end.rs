@@ -38,7 +38,7 @@ impl Layout {
 }
 
 /// Kills the lent container with the state files in `dir` if that is due. Returns the time until the next call.
-pub(crate) fn enforce_hours_end(dir: &Path) -> Duration {
+pub fn enforce_hours_end(dir: &Path) -> Duration {
     let end =
         Layout::of_container(dir).and_then(|it| it.hours_end().metadata().ok()?.modified().ok());
     match end.map(|end| (end + AGENTS_TURN).duration_since(SystemTime::now())) {

@@ -14,7 +14,7 @@ use std::{
 const POLL_MARGIN: Duration = Duration::from_secs(2);
 
 /// Whether unchanged input files have to be removed before [`examine`], because a glob must not match them.
-pub(crate) fn needs_inputs_removed(launch: &SupervisorSpec, exit: &Exit) -> bool {
+pub fn needs_inputs_removed(launch: &SupervisorSpec, exit: &Exit) -> bool {
     let mut required = launch.spec.job.iter().flat_map(|job| &job.required_outputs);
     has_exited_with_0(exit) && required.any(|output| !output.glob.is_empty())
 }
@@ -24,7 +24,7 @@ fn has_exited_with_0(exit: &Exit) -> bool {
 }
 
 /// `dir` has the state files of the container.
-pub(crate) fn examine(dir: &Path, launch: &SupervisorSpec, exit: &mut Exit) {
+pub fn examine(dir: &Path, launch: &SupervisorSpec, exit: &mut Exit) {
     let Some((job, layout)) = launch.spec.job.as_ref().zip(Layout::of_container(dir)) else {
         return;
     };

@@ -54,7 +54,7 @@ enum Role {
 }
 
 /// The supervisor's end of its connection to a helper.
-pub(crate) struct Aborts(UnixStream);
+pub struct Aborts(UnixStream);
 
 impl Helper {
     /// Opens the port of a rank's helper, and points the rank's environment to a relay. `None`: it needs none.
@@ -210,14 +210,14 @@ async fn relay(mut program: TcpStream, address: String) {
 
 impl Aborts {
     /// How long the server outlives a rank 0 that has succeeded, for ranks that are still in `MPI_Finalize`.
-    pub(crate) const FINALIZE_TIMEOUT: Duration = Duration::from_secs(30);
+    pub const FINALIZE_TIMEOUT: Duration = Duration::from_secs(30);
 
-    pub(crate) fn try_clone(&self) -> Option<Self> {
+    pub fn try_clone(&self) -> Option<Self> {
         self.0.try_clone().ok().map(Self)
     }
 
     /// Lets the server exit as soon as no rank is connected.
-    pub(crate) fn release(&self) {
+    pub fn release(&self) {
         let _ = self.0.shutdown(Shutdown::Write);
     }
 
@@ -233,7 +233,7 @@ impl Aborts {
     }
 
     /// As [`Self::read`], in an async runtime.
-    pub(crate) async fn receive(self) -> Option<EndCause> {
+    pub async fn receive(self) -> Option<EndCause> {
         let mut words = [[0; 4]; 2];
         let mut helper = asynchronous(self.0).ok()?;
         helper.read_exact(words.as_flattened_mut()).await.ok().map(|_| cause_of(words))

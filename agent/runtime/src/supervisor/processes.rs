@@ -33,12 +33,12 @@ use headroom_server::children;
 const MIN_PEAK_WITH_CACHE_BYTES: u64 = 16 << 20;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Time for killing remaining processes before the exit is written with a list of them.
-pub(crate) const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
+pub const LEFTOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The cgroups of the container: first the initial one, then that of the other class. Empty without
 /// cgroups.
 #[derive(Clone)]
-pub(crate) struct Members {
+pub struct Members {
     groups: Vec<ContainerCgroup>,
     /// The cgroup of the container around this one. Its limit can be the one that was exceeded.
     outer: Option<ContainerCgroup>,
@@ -62,7 +62,7 @@ impl Members {
     }
 
     /// Puts processes that Docker has started into the idle I/O class, if the container is lent.
-    pub(crate) fn set_io_class(&self, class: Class) {
+    pub fn set_io_class(&self, class: Class) {
         if let Some(group) = self.groups.first().filter(|_| self.is_lent(class)) {
             group.force_idle_io_class();
             group.set_threads_io_class(true);
@@ -90,24 +90,24 @@ impl Members {
     }
 
     /// The name of the cgroup relative to the mount points, if there is one.
-    pub(crate) fn group_name(&self) -> Option<&str> {
+    pub fn group_name(&self) -> Option<&str> {
         self.groups.first().map(|cgroup| cgroup.name())
     }
 
     /// The cgroup's directory in cgroup v2, if there is one.
-    pub(crate) fn unified_dir(&self) -> Option<&Path> {
+    pub fn unified_dir(&self) -> Option<&Path> {
         Some(&self.groups.first()?.dir(Controller::Unified)?.path)
     }
 
     /// The new cgroup if the container has been promoted, which means that its first process `main`
     /// is there.
-    pub(crate) fn promoted_to(&self, main: i32) -> Option<&ContainerCgroup> {
+    pub fn promoted_to(&self, main: i32) -> Option<&ContainerCgroup> {
         let other = self.groups.get(1).filter(|group| group.exists())?;
         other.procs().is_ok_and(|procs| procs.contains(&main)).then_some(other)
     }
 
     /// All running processes.
-    pub(crate) fn pids(&self) -> Vec<i32> {
+    pub fn pids(&self) -> Vec<i32> {
         let mut pids = descendants(std::process::id() as i32);
         for group in &self.groups {
             match group.procs() {
@@ -137,11 +137,7 @@ impl Members {
     }
 
     /// Kills all processes, for at most `timeout`. Returns those that are left.
-    pub(crate) fn kill_all(
-        &self,
-        timeout: Duration,
-        mut reaped: impl FnMut(Pid, WaitStatus),
-    ) -> Vec<i32> {
+    pub fn kill_all(&self, timeout: Duration, mut reaped: impl FnMut(Pid, WaitStatus)) -> Vec<i32> {
         let deadline = Instant::now() + timeout;
         loop {
             for group in &self.groups {
@@ -175,7 +171,7 @@ impl Members {
     }
 
     /// The total usage. For a promoted container, the sum of both cgroups.
-    pub(crate) fn usage(&self) -> FinalUsage {
+    pub fn usage(&self) -> FinalUsage {
         let Some((first, others)) = self.groups.split_first() else {
             let mut usage = FinalUsage::default();
             let reason = "the agent may not make cgroups here";

@@ -23,7 +23,7 @@ use super::confinement::Confinement;
 use super::orphans::Orphans;
 use super::processes::{Members, open_groups, reap};
 use super::watch::Watch;
-use super::{Identity, exec_helper, signals};
+use super::{Backend, Identity, exec_helper, signals};
 use crate::containers::{
     SupervisorSpec,
     state_files::{LOG_FILE, SPEC_FILE, SUPERVISOR_FILE},
@@ -40,7 +40,7 @@ const PATH_MAX: usize = 4096;
 /// # Safety
 /// The process must have one thread, and must not have opened a descriptor.
 #[must_use]
-pub unsafe fn run_spawner() -> ExitCode {
+pub unsafe fn run_spawner(docker: &dyn Backend) -> ExitCode {
     // SAFETY: the caller guarantees it.
     unsafe { inherited::close_all() };
     signals::forget_inherited();
@@ -48,7 +48,7 @@ pub unsafe fn run_spawner() -> ExitCode {
         return code;
     }
     crate::outputs::share_with_children();
-    match spawn_all() {
+    match spawn_all(docker) {
         // SAFETY: nothing is buffered. The runtime's own end would cost each supervisor page faults.
         Ok(()) => unsafe { libc::_exit(0) },
         Err(reason) => {
@@ -64,7 +64,7 @@ struct Inherited {
     hierarchy: Result<Hierarchy, CgroupError>,
 }
 
-fn spawn_all() -> Result<(), String> {
+fn spawn_all(docker: &dyn Backend) -> Result<(), String> {
     // Lists of processes show it, for the supervisors too.
     let _ = set_name(c"supervisor");
     // Without root this stays as it is; supervisors are then as likely to be chosen as any.
@@ -98,7 +98,7 @@ fn spawn_all() -> Result<(), String> {
             }
             Ok(ForkResult::Child) => {
                 drop(socket);
-                return supervise(&dir, inherited);
+                return supervise(&dir, inherited, docker);
             }
             Err(errno) => refuse(&socket, errno),
         }
@@ -132,7 +132,7 @@ fn refuse(socket: &OwnedFd, errno: Errno) {
 
 /// Becomes the supervisor of the container in `dir`. It records itself before anything of the task runs, so that no
 /// task is ever without a known supervisor.
-fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
+fn supervise(dir: &Path, inherited: Inherited, docker: &dyn Backend) -> Result<(), String> {
     let Inherited { signals, hierarchy } = inherited;
     // On a full disk it works without a log.
     let _ = open_log(dir);
@@ -166,7 +166,7 @@ fn supervise(dir: &Path, inherited: Inherited) -> Result<(), String> {
         }
         Ok(()) if missing => watch.never_started("its control group is missing"),
         Ok(()) if is_batch => watch.run_batch(),
-        Ok(()) => watch.run(),
+        Ok(()) => watch.run(docker),
     }
 }
 

@@ -45,11 +45,11 @@ use super::plan::Plan;
 use super::pmi::{Aborts, Helper};
 use super::processes::{LEFTOVER_TIMEOUT, Members, reap, usage_of_children};
 use super::subcontainer::{Listener, Task};
-use super::{Fence, enforce_hours_end, output_check, requested_grace, signals, write_exit};
-use crate::caches::HeldImage;
-use crate::containers::{
-    Command, PythonEnvironment, SupervisorSpec, batch::shares_container, docker,
+use super::{
+    Backend, Fence, Handover, enforce_hours_end, output_check, requested_grace, signals, write_exit,
 };
+use crate::caches::HeldImage;
+use crate::containers::{Command, PythonEnvironment, SupervisorSpec, batch::shares_container};
 use crate::outputs::Outputs;
 use crate::sandbox::spare::Spare;
 
@@ -158,7 +158,7 @@ impl Watch {
     }
 
     /// Starts the task and runs until the container is empty.
-    pub(super) fn run(mut self) -> Result<(), String> {
+    pub(super) fn run(mut self, docker: &dyn Backend) -> Result<(), String> {
         let outputs = match self.start() {
             Ok(outputs) => outputs,
             Err(reason) => return self.never_started(&reason),
@@ -169,7 +169,8 @@ impl Watch {
             // From here on, this process starts no others.
             let Watch { dir, launch, members, signals, aborts, .. } = self;
             let temporary = TemporaryInputs::of(&launch);
-            let supervised = docker::supervise(&dir, launch, members, signals, outputs, aborts);
+            let handover = Handover { dir: &dir, launch, members, signals, outputs, aborts };
+            let supervised = docker.supervise(handover).map_err(|error| error.to_string());
             return supervised.map(|()| temporary.remove(&dir));
         }
         if let Err(reason) = self.run_unless_failed() {

@@ -11,8 +11,9 @@ use headroom_agent_core::{
     failure::{FailureCause, StartFailure},
     full_disk,
 };
+use headroom_agent_docker::credentials;
 use headroom_agent_fetcher::image::Login;
-use headroom_agent_runtime::containers::{docker::credentials, user::NOBODY};
+use headroom_agent_runtime::containers::user::NOBODY;
 use headroom_client::Allocators;
 use headroom_proto::v1 as wire;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};

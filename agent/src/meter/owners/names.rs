@@ -1,7 +1,7 @@
 //! The names by which operators know containers, pods and users. Cgroups have only their numbers.
 
 use headroom_agent_core::owners::{Owner, OwnerKind, is_container_id, printable};
-use headroom_agent_runtime::containers::docker::Daemon;
+use headroom_agent_docker::Daemon;
 use headroom_linux::mutex::lock;
 use nix::unistd::{Uid, User};
 use serde::Deserialize;

@@ -1,7 +1,8 @@
 //! Converts the container of a launch order.
 
 use super::OrderError;
-use headroom_agent_runtime::containers::{ImageSpec, docker};
+use headroom_agent_runtime::containers::ImageSpec;
+use headroom_agent_runtime::containers::docker;
 use headroom_proto::v1 as wire;
 
 pub(super) fn image_in(image: wire::SandboxImage) -> ImageSpec {
@@ -79,8 +80,8 @@ fn take_options(given: &mut wire::DockerContainer) -> Result<Option<docker::Opti
     given.parameters.retain(|parameter| parameter.key != OPTIONS_MARKER);
     let Some(mut options) = given.options.take() else { return Ok(None) };
     if let Some(wire::ServiceInstance { project, service, number, .. }) = &given.instance {
-        options.labels.insert(docker::PROJECT_LABEL.to_owned(), project.clone());
-        options.labels.insert(docker::SERVICE_LABEL.to_owned(), service.clone());
+        options.labels.insert(headroom_agent_docker::PROJECT_LABEL.to_owned(), project.clone());
+        options.labels.insert(headroom_agent_docker::SERVICE_LABEL.to_owned(), service.clone());
         let chosen = some(options.container_name.clone());
         let name = chosen.unwrap_or_else(|| format!("{project}-{service}-{number}"));
         options.endpoints.values_mut().for_each(|joined| joined.aliases.insert(0, name.clone()));

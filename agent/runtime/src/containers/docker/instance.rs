@@ -1,25 +1,4 @@
-//! Containers that are replicas of a Compose service. An instance outlives its containers: each next one gets the same
-//! anonymous volumes and the same pair of addresses, and after a crash the same files.
-//!
-//! | what may fail | what follows |
-//! |---|---|
-//! | the supervisor or the node, at any time | volumes stay: Docker has them, and their labels say whose they are |
-//! | the agent, or the allocator | redirects stay: the supervisors keep them |
-//! | the successor, before it is ready | connections never left its predecessor |
-//! | the successor, after it took over | they return to the predecessor if that still runs |
-//! | the predecessor, before its successor is ready | they go to the successor, ready or not |
-//! | the allocator starts an instance whose last container still runs | the new one waits for its exit |
-
-pub(super) mod addresses;
-mod adoption;
-pub(super) mod conflicts;
-pub(super) mod health;
-pub(super) mod listing;
-mod readiness;
-mod redirects;
-pub(super) mod routing;
-pub(super) mod saved_files;
-pub(super) mod volumes;
+//! Which replica of a service a container is, and what its supervisor has found out about it.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -30,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 const STATUS_FILE: &str = "instance.json";
 /// Labels of an instance's containers and volumes.
-pub(super) const PROJECT_LABEL: &str = "headroom.project";
-pub(super) const SERVICE_LABEL: &str = "headroom.service";
-pub(super) const NUMBER_LABEL: &str = "headroom.number";
+pub const PROJECT_LABEL: &str = "headroom.project";
+pub const SERVICE_LABEL: &str = "headroom.service";
+pub const NUMBER_LABEL: &str = "headroom.number";
 
 /// As `ServiceInstance` of container.proto.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +63,7 @@ impl From<wire::ServiceInstance> for Instance {
 }
 
 impl Instance {
-    pub(super) fn labels(&self) -> HashMap<String, String> {
+    pub fn labels(&self) -> HashMap<String, String> {
         HashMap::from([
             (PROJECT_LABEL.to_owned(), self.project.clone()),
             (SERVICE_LABEL.to_owned(), self.service.clone()),
@@ -93,7 +72,7 @@ impl Instance {
     }
 
     /// Whether a container or volume with these labels is this instance's.
-    pub(super) fn owns(&self, labels: &HashMap<String, String>) -> bool {
+    pub fn owns(&self, labels: &HashMap<String, String>) -> bool {
         self.labels().iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 }
@@ -109,7 +88,7 @@ pub struct InstanceStatus {
 }
 
 impl InstanceStatus {
-    pub(super) fn write(&self, dir: &Path) -> Result<(), CheckpointError> {
+    pub fn write(&self, dir: &Path) -> Result<(), CheckpointError> {
         checkpoint::save(&dir.join(STATUS_FILE), self)
     }
 
