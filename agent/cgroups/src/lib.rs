@@ -2,7 +2,7 @@
 //!
 //! This module owns the cgroups of guaranteed containers, of revocable containers and of supervisors
 //! in every usable hierarchy (`naming`), and all writes to them. Where systemd manages cgroup v2, they
-//! are slices (`systemd`). It does not read counters (see `files`).
+//! are slices (`systemd`). It does not read counters (see `agent/measure`).
 //!
 //! Revocable containers are beside the parent, not in it: a cgroup of the idle class yields the CPU
 //! only to its siblings. In the parent, lent work would take CPU from all other programs of the node.

@@ -1,6 +1,6 @@
 //! Containers of the node's Docker daemon.
 //!
-//! Owns what such a container is, every request to the daemon, and the life of a container from
+//! This crate owns every request to the daemon, and the life of a container from
 //! pull to removal, which runs in the task's supervisor process. The container's control group is
 //! made below the task's, which carries all limits. Docker sets none.
 #![forbid(unsafe_code)]

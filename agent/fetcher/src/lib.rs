@@ -1,6 +1,6 @@
-//! Fetches the files for a command's URIs into the sandbox before the command runs.
+//! Fetches the files for a command's URIs into the sandbox before the command runs, and pulls images (`image`).
 //!
-//! This happens in a child process of the container's supervisor, in the task's cgroup and with the
+//! A fetch happens in a child process of the container's supervisor, in the task's cgroup and with the
 //! task's user. So that user's permissions apply, the task pays for the resources and owns the
 //! files, and the fetch ends with the task. The code blocks and uses no async runtime, because
 //! supervisors fork it.

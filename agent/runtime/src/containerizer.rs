@@ -3,9 +3,11 @@
 
 mod discard;
 mod launch;
+mod network_filter;
 mod process;
 mod promote;
 mod status;
 
 pub use launch::Containerizer;
+pub use network_filter::LazyNetworkFilter;
 pub use process::{Container, age_of};

@@ -1,4 +1,6 @@
-//! Runs containers, as processes or in Docker, and finds them again after a restart.
+//! Starts, isolates and supervises tasks, and finds them again after a restart of the agent.
+//!
+//! `containers` describes a task, `containerizer` starts and removes it, and `supervisor` is the process that runs it.
 #![cfg_attr(not(test), deny(unsafe_code))]
 // These macros panic if the write fails, as it does on a full disk.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -1,4 +1,4 @@
-//! Puts files into a task's sandbox, takes them out, and deletes them.
+//! Checks access to sandboxes, measures their size, and reuses their input files.
 
 pub mod access;
 pub(crate) mod spare;

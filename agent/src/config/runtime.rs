@@ -3,7 +3,8 @@
 use super::Config;
 use headroom_agent_cgroups::Tree;
 use headroom_agent_runtime::{
-    containers::{Floors, IsolationSettings, LazyNetworkFilter, Scope},
+    containerizer::LazyNetworkFilter,
+    containers::{Floors, IsolationSettings, Scope},
     network::NetworkPolicy,
     sandboxes::CollectorSettings,
 };

@@ -1,5 +1,4 @@
-//! Shared code of the HTTP servers for Mesos' API: formats and status codes, paths, resources, and
-//! the description of the allocator as a master.
+//! Mesos' HTTP APIs for schedulers and operators. docs/reference/mesos-api.md lists the calls.
 #![forbid(unsafe_code)]
 // These macros panic if the write fails, as it does on a full disk.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

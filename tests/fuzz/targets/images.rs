@@ -1,45 +1,23 @@
 //! Archives of images, their manifests, and layers whose entries try to leave their directory.
 #![no_main]
 
-#[path = "../../../agent/src"]
+#[path = "../../../agent/fetcher/src/image"]
 #[allow(dead_code, unused_imports)]
-mod agent {
-    pub mod sandbox {
-        pub mod removal;
-        pub mod fetcher {
-            pub mod image {
-                pub mod archive;
-                pub mod error;
-                pub mod layer;
-                pub mod manifest;
+mod image {
+    pub mod archive;
+    pub mod error;
+    pub mod layer;
+    pub mod manifest;
 
-                pub fn unpack(tar: &[u8], root: &std::path::Path, progress: &layer::Progress) {
-                    let sha256 = headroom_server::store::sha256(tar).expect("a hash");
-                    let layer =
-                        manifest::Layer { sha256, bytes: tar.len() as u64, legacy_path: None };
-                    let _ = layer::unpack(tar, &layer, root, progress);
-                }
-            }
-        }
-    }
-    pub mod sys {
-        pub mod full_disk;
-        pub mod reader_at;
-        pub mod safe_path;
-        pub mod xattr;
+    pub fn unpack(tar: &[u8], root: &std::path::Path, progress: &layer::Progress) {
+        let sha256 = headroom_server::store::sha256(tar).expect("a hash");
+        let layer = manifest::Layer { sha256, bytes: tar.len() as u64, legacy_path: None };
+        let _ = layer::unpack(tar, &layer, root, progress);
     }
 }
 
-/// Priorities change nothing about what is parsed.
-mod cgroup {
-    pub fn in_idle_io_class<T>(work: impl FnOnce() -> T) -> T {
-        work()
-    }
-}
-
-use agent::{sandbox, sys};
+use image::{archive::Archive, layer::Progress, manifest::Source as _};
 use libfuzzer_sys::fuzz_target;
-use sandbox::fetcher::image::{self, archive::Archive, layer::Progress, manifest::Source as _};
 use std::{
     fs::{self, File},
     os::unix::fs::MetadataExt as _,

@@ -1,9 +1,9 @@
 //! The notations in a job's description: array indices, schedules, placeholders and the names of images.
 #![no_main]
 
-use headroom_types::indices::{Indices, MAX_TASKS};
 use headroom_jobs::{rows, schedule::Schedule};
 use headroom_proto::images::{Reference, key_of};
+use headroom_types::indices::{Indices, MAX_TASKS};
 use libfuzzer_sys::fuzz_target;
 
 const NOW_MS: u64 = 1_800_000_000_000;

@@ -2,8 +2,12 @@
 //! allocator does when it starts.
 #![no_main]
 
+use headroom_allocator_core::{
+    epoch::Epoch,
+    machine::{Machine, Settings},
+    record::Record,
+};
 use headroom_types::time::Time;
-use headroom_allocator_core::{epoch::Epoch, machine::{Machine, Settings}, record::Record};
 use libfuzzer_sys::fuzz_target;
 
 // Each line is a key, a space and its value.

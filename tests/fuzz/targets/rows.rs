@@ -15,12 +15,14 @@ mod failure {
 }
 
 /// The target names no outputs, so nothing calls this.
-mod job {
-    pub mod results {
-        use std::convert::Infallible;
+mod commands {
+    pub mod job {
+        pub mod results {
+            use std::convert::Infallible;
 
-        pub fn path_for_row(_: &str, _: &[String], _: &str) -> Result<String, Infallible> {
-            unreachable!("there are no outputs")
+            pub fn path_for_row(_: &str, _: &[String], _: &str) -> Result<String, Infallible> {
+                unreachable!("there are no outputs")
+            }
         }
     }
 }

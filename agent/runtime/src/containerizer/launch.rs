@@ -45,7 +45,7 @@ pub struct Containerizer {
     fetch: Fetch,
     rotation: Rotation,
     pub(super) swap: SwapPolicy,
-    pub network: Option<crate::containers::LazyNetworkFilter>,
+    pub network: Option<crate::containerizer::LazyNetworkFilter>,
 }
 
 impl Containerizer {

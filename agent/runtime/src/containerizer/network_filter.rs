@@ -1,9 +1,8 @@
 //! Gives isolated containers their [`NetworkFilter`], before their first process exists.
 
-use super::{ContainerError, ContainerSpec};
 use crate::{
     containerizer::{Container, Containerizer},
-    containers::isolation::Scope,
+    containers::{ContainerError, ContainerSpec, Scope},
     network::{NetworkFilter, NetworkPolicy, TaskOwner},
 };
 use headroom_agent_cgroups::{Class, ContainerCgroup, Tree};
