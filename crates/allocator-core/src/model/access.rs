@@ -47,7 +47,7 @@ pub struct Access {
     pub credentials: BTreeMap<String, Credential>,
     /// Rights by the name of a person, a framework's token, or a user of the machine.
     pub grants: BTreeMap<String, Grant>,
-    /// By the name of a principal: one of [`PERSON_UIDS`].
+    /// By the name of a principal: one of [`headroom_authorization::grant::PERSON_UIDS`].
     pub uids: BTreeMap<String, u32>,
     /// What operators have taken back, and when, in seconds since 1970. A restored backup does not bring it back.
     pub revocations: BTreeMap<Revoked, u64>,
