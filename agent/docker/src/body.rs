@@ -9,7 +9,7 @@ use bollard::models::{
 use headroom_agent_cgroups::Class;
 use headroom_agent_runtime::containers::{
     Command, ContainerSpec, SupervisorSpec,
-    docker::{DockerContext, DockerSpec, SANDBOX},
+    docker::{DockerContext, DockerSpec, Network, SANDBOX},
 };
 use headroom_linux::memory::page_bytes;
 
@@ -91,8 +91,7 @@ fn host_config(
         ..DeviceRequest::default()
     });
     // With `userns-remap`, Docker refuses both in a namespace of users.
-    let needs_own_users = docker.privileged
-        || docker.network == headroom_agent_runtime::containers::docker::Network::Host;
+    let needs_own_users = docker.privileged || docker.network == Network::Host;
     HostConfig {
         userns_mode: needs_own_users.then(|| "host".to_owned()),
         device_requests: gpus.map(|gpus| vec![gpus]),
@@ -155,7 +154,7 @@ fn port_bindings(docker: &DockerSpec) -> PortMap {
 mod tests {
     use super::*;
     use crate::tests::{docker, spec};
-    use headroom_agent_runtime::containers::docker::{Network, PortMapping};
+    use headroom_agent_runtime::containers::docker::{Options, PortMapping};
 
     fn made(spec: ContainerSpec, docker: &DockerSpec) -> ContainerCreateBody {
         let launch = SupervisorSpec {
@@ -196,8 +195,7 @@ mod tests {
     fn cpu_shares_can_only_lower_the_weight() {
         for (cpu_shares, weight_cpus) in [(0, 2.0), (256, 0.5), (4096, 2.0)] {
             let options = headroom_proto::v1::DockerOptions { cpu_shares, ..Default::default() };
-            let options =
-                Some(headroom_agent_runtime::containers::docker::Options(Box::new(options)));
+            let options = Some(Options(Box::new(options)));
             let docker = Some(DockerSpec { options, ..docker("i") });
             let spec = ContainerSpec { request_cpus: 2.0, docker, ..spec() };
             assert_eq!(spec.weight_cpus(), weight_cpus);

@@ -1,8 +1,7 @@
 //! Containers of the node's Docker daemon.
 //!
-//! This crate owns every request to the daemon, and the life of a container from
-//! pull to removal, which runs in the task's supervisor process. The container's control group is
-//! made below the task's, which carries all limits. Docker sets none.
+//! This crate makes every request to the daemon. It runs a container from its pull to its removal, in the task's
+//! supervisor process. The container's cgroup is below the task's, which carries all limits. Docker sets none.
 #![forbid(unsafe_code)]
 // These macros panic if the write fails, as it does on a full disk.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

@@ -83,7 +83,7 @@ impl Uri {
         self.value.starts_with(INPUT_SCHEME)
     }
 
-    /// Whether a task can get it from the one before (`sandbox/spare`).
+    /// Whether a task can get it from the one before (`agent/runtime/sandbox/spare`).
     pub fn can_be_handed_on(&self) -> bool {
         let is_plain = |name: String| matches!(self.archive_kind(&name), None | Some(Kind::Tar));
         self.is_input() && self.temporary && self.quiet && self.file_name().is_ok_and(is_plain)

@@ -110,7 +110,7 @@ impl TaskManager {
     }
 
     /// Ends the containers in the agent's cgroups that it has no documents of: the agent owns its cgroup
-    /// parent (`cgroup/owner`), so nobody else reports them.
+    /// parent (`agent/cgroups/owner`), so nobody else reports them.
     fn end_strays(&self, adopted: &BTreeSet<String>) {
         let Some(tree) = self.containerizer.tree() else { return };
         for class in [Class::Guaranteed, Class::Revocable] {

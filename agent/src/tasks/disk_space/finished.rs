@@ -1,5 +1,5 @@
 //! Deletes the scratch files of finished lent tasks as soon as the disk nears its floor. What this list misses, as
-//! after a restart of the agent, is left to the periodic collection (`runtime/sandboxes`).
+//! after a restart of the agent, is left to the periodic collection (`agent/runtime/sandboxes`).
 
 use headroom_agent_core::disk_space::{Space, cleanup_level};
 use headroom_agent_runtime::{

@@ -168,7 +168,8 @@ pub fn load_or_quarantine_up_to<T: DeserializeOwned>(
 }
 
 /// Reads a document of one container. One that can't be read or understood is renamed to `<name>.bad`
-/// if that is possible, and the reason returned. The agent starts only if no task needs it (`runtime::inspection`).
+/// if that is possible, and the reason returned. The agent starts only if no task needs it
+/// (`agent/runtime/inspection`).
 pub fn load_or_set_aside<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     load(path).map_err(|error| match fs::rename(path, beside(path, "bad")) {
         Ok(()) => error.to_string(),
