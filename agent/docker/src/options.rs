@@ -42,7 +42,8 @@ pub(super) fn apply(options: &Options, body: &mut ContainerCreateBody, network: 
     extend(&mut host.dns_search, options.dns_search.iter().cloned());
     extend(&mut host.dns_options, options.dns_opt.iter().cloned());
     if let Some(logging) = &options.logging {
-        let (typ, config) = (text(&logging.driver), map(&logging.options));
+        let typ = text(&logging.driver);
+        let config = map(&logging.options);
         host.log_config = Some(HostConfigLogConfig { typ, config });
     }
 }

@@ -82,39 +82,30 @@ impl SandboxCollector {
     }
 
     fn collect(&mut self) {
+        let CollectorSettings {
+            delay,
+            headroom_percent,
+            fetcher_cache_bytes,
+            floor_bytes,
+            lends_only,
+            ..
+        } = self.settings;
         self.deleted.retain(|framework| !gc::remove_framework(&self.settings.layout, framework));
         self.follow_clock();
-        if let Some((free, floor)) =
-            free_and_floor(self.settings.layout.state(), self.settings.floor_bytes)
-        {
+        if let Some((free, floor)) = free_and_floor(self.settings.layout.state(), floor_bytes) {
             eviction::free(&self.settings.layout, floor.minus(free), InUse::Stays);
         }
         self.caches.trim();
         spare::trim(&self.settings.layout.spare_inputs());
-        let is_below_floor =
-            is_below_floor(self.settings.layout.state(), self.settings.floor_bytes);
-        let max_age = max_age(
-            self.settings.layout.state(),
-            self.settings.delay,
-            self.settings.headroom_percent,
-        );
-        let retention = Retention {
-            scratch: max_age,
-            results: self.settings.delay,
-            is_below_floor,
-            lends_only: self.settings.lends_only,
-        };
+        let is_below_floor = is_below_floor(self.settings.layout.state(), floor_bytes);
+        let max_age = max_age(self.settings.layout.state(), delay, headroom_percent);
+        let retention = Retention { scratch: max_age, results: delay, is_below_floor, lends_only };
         self.scan_if_due(retention, Instant::now());
-        let is_disk_full = max_age == MIN_AGE && self.settings.delay > MIN_AGE;
-        inputs::trim(
-            &self.settings.layout,
-            if is_disk_full { 0 } else { self.settings.fetcher_cache_bytes },
-        );
+        let is_disk_full = max_age == MIN_AGE && delay > MIN_AGE;
+        inputs::trim(&self.settings.layout, if is_disk_full { 0 } else { fetcher_cache_bytes });
         let users = fs::read_dir(self.settings.layout.cache()).into_iter().flatten().flatten();
         let users: Vec<_> = users.map(|user| user.path()).collect();
-        if let Err(error) =
-            headroom_agent_fetcher::make_room(&users, self.settings.fetcher_cache_bytes)
-        {
+        if let Err(error) = headroom_agent_fetcher::make_room(&users, fetcher_cache_bytes) {
             warn!("cannot clean up the cache of fetched files: {error}");
         }
     }
@@ -141,7 +132,8 @@ impl SandboxCollector {
 
     /// Sandboxes keep their ages when the wall clock leaps.
     fn follow_clock(&self) {
-        let (path, now) = (self.settings.layout.meta().join("clock.json"), Moment::now());
+        let path = self.settings.layout.meta().join("clock.json");
+        let now = Moment::now();
         let before = checkpoint::load::<Moment>(&path).ok().flatten();
         let leap_ms = before.map_or(0, |before| now.leap_since(&before));
         if leap_ms != 0 {

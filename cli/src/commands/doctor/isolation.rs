@@ -26,7 +26,8 @@ pub(super) fn isolation(config: &Config) -> Option<Finding> {
             "start Linux 5.12 or later, or set isolation = \"off\"",
         ));
     }
-    let problems = config.isolation_settings().path_problems();
+    let settings = config.isolation_settings();
+    let problems = settings.path_problems();
     if !problems.is_empty() {
         return Some(Finding::new("isolation", problems.join("; ")).or(
             false,
@@ -39,10 +40,8 @@ pub(super) fn isolation(config: &Config) -> Option<Finding> {
     let is_open = |name: &&str| match name.starts_with('@') {
         true => abi < LANDLOCK_ABI_ABSTRACT_SOCKETS,
         false => {
-            let real = Path::new(name)
-                .canonicalize()
-                .ok()
-                .filter(|real| config.isolation_settings().shows_to_tasks(real));
+            let real =
+                Path::new(name).canonicalize().ok().filter(|real| settings.shows_to_tasks(real));
             abi < LANDLOCK_ABI_SOCKET_FILES
                 && real
                     .and_then(|real| real.metadata().ok())
@@ -74,10 +73,8 @@ pub(super) fn hidden_files(config: &Config) -> Option<Finding> {
     };
     let top =
         entries("/").into_iter().filter(|dir| !NOT_NAMED.iter().any(|it| dir == Path::new(it)));
-    let hidden = entries("/opt")
-        .into_iter()
-        .chain(top)
-        .filter(|dir| !config.isolation_settings().shows_to_tasks(dir));
+    let settings = config.isolation_settings();
+    let hidden = entries("/opt").into_iter().chain(top).filter(|dir| !settings.shows_to_tasks(dir));
     let hidden: Vec<_> = hidden.take(MAX_NAMED_DIRS).map(|dir| dir.display().to_string()).collect();
     let listed = config.readable_paths.iter().chain(&config.writable_paths);
     let listed: String = listed.map(|path| format!(", {}", path.display())).collect();
